@@ -58,7 +58,7 @@ impl Clock {
     pub fn resolve(self, moment: Moment) -> Result<Time, &'static str> {
         match moment {
             Moment::Since(time) => Ok(self.start + time),
-            _ if !self.has_time_of_day => Err("these recordings lack the time of day: give seconds since their start"),
+            _ if !self.has_time_of_day => Err("these recordings lack the time of day: use seconds since their start"),
             Moment::At(time) => Ok(time),
             Moment::OfDay(time) => {
                 // A time shortly before the start is meant as that, and not as one of the next day.

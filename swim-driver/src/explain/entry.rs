@@ -239,11 +239,16 @@ pub fn event_text(event: &Event) -> String {
         Event::Member { kind, member } => format!("{} {} {}", kind.as_str(), member.name, member.address),
         Event::User { ltime, name, payload, .. } => {
             let len = payload.as_ref().map_or(0, |payload| payload.len());
-            format!("user {} at {}, {len} bytes", name.escape_ascii(), ltime.0)
+            format!("user {} at {}, {}", name.escape_ascii(), ltime.0, counted(len, "byte"))
         }
-        Event::Query { name, payload, .. } => format!("query {name}, {} bytes", payload.len()),
+        Event::Query { name, payload, .. } => format!("query {name}, {}", counted(payload.len(), "byte")),
         event => format!("{event:?}"),
     }
+}
+
+/// Such as "1 byte" or "2 bytes".
+pub(super) fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// Fields, each after a space.

@@ -55,7 +55,7 @@ impl Journalled {
                 let text = format!("starts at {}, version {}", head.address, head.build.escape_debug());
                 (start, Some(Note::new(Class::Process, "start", text)))
             }
-            Some(_) | None => (start, Some(Note::new(Class::Process, "gap", "the journal goes on after a gap"))),
+            Some(_) | None => (start, Some(Note::new(Class::Process, "gap", "the journal continues after a gap"))),
         };
         if let Some(note) = note {
             self.ready.push_back(entry(time, What::Note(note)));
@@ -122,7 +122,9 @@ fn summarise(segments: &[Segment<'_>], unread: usize) -> Option<Summary> {
     });
     let mut faults = Vec::new();
     if unread > 0 {
-        faults.push(format!("{unread} bytes of the journal are damaged or of another process; all others were read"));
+        faults.push(format!(
+            "skipped the parts of the journal that are damaged or from another process (bytes: {unread})"
+        ));
     }
 
     Some(Summary {

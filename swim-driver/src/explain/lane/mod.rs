@@ -135,7 +135,7 @@ impl<'a> Lane<'a> {
         let Summary { member, end, has_stopped, is_copy, .. } = &self.summary;
         let text = match (has_stopped, is_copy) {
             (true, _) => "has shut down",
-            (false, true) => "the journal is saved, and the member goes on",
+            (false, true) => "the journal is saved while the member keeps running",
             (false, false) => "the recording ends, without a shutdown",
         };
         let what = What::Note(Note::new(Class::Process, "end", text));
@@ -160,7 +160,7 @@ impl Iterator for Lane<'_> {
 }
 
 pub fn stall(min: Time, max: Time) -> Note {
-    let text = format!("stands still for {} to {}", length(min), length(max));
+    let text = format!("is paused for {} to {}", length(min), length(max));
     Note::new(Class::Process, "stall", text).with("min_us", min).with("max_us", max)
 }
 
@@ -169,7 +169,7 @@ pub fn clock_jump(jump: Time) -> Option<Note> {
     if jump.unsigned_abs() <= STALL_MIN {
         return None;
     }
-    let text = format!("the clock jumps by {}: it was set, or the machine suspended", length(jump));
+    let text = format!("the clock jumps by {}: it was set, or the machine was suspended", length(jump));
     Some(Note::new(Class::Process, "clock_jump", text).with("us", jump))
 }
 

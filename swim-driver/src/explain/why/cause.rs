@@ -36,7 +36,7 @@ impl Cause {
         match self {
             Self::Crashed => ("crashed", "it had crashed"),
             Self::Stopped => ("stopped", "it had shut down without leaving"),
-            Self::Vanished => ("vanished", "it fell silent, and its recording ends"),
+            Self::Vanished => ("vanished", "it fell silent, and its journal ends"),
             Self::Rebooted => ("rebooted", "it fell silent, and came back as a new process"),
             Self::Ended => ("ended", "its process had ended"),
             Self::Paused => ("paused", "it was paused"),
@@ -46,16 +46,18 @@ impl Cause {
             Self::Partition => ("partition", "the network had failed between it and its accuser"),
             Self::AccuserCutOff => ("accuser_cut_off", "its accuser was cut off"),
             Self::Loss => ("loss", "it ran, but its answers were lost or late"),
-            Self::WrongKey => ("wrong_key", "it and its accuser had different keys"),
+            Self::WrongKey => {
+                ("wrong_key", "it and its accuser had different keys, or packets between them were damaged")
+            }
             Self::WrongLabel => ("wrong_label", "it and its accuser had different labels or wire formats"),
             Self::TlsRefused => ("tls_refused", "TLS refused the connections between it and its accuser"),
             Self::Rejected => ("rejected", "it ran, but a firewall rejected connections to it"),
             Self::Hung => ("hung", "its host accepts connections, but its process does not answer"),
-            Self::Unreachable => ("unreachable", "its host does not answer: it is off, stands still, or is cut off"),
+            Self::Unreachable => ("unreachable", "its host does not answer: it is down, paused or cut off"),
             Self::PortClosed => {
-                ("port_closed", "its port refuses connections: it has ended, or a firewall rejects them")
+                ("port_closed", "its port refuses connections: its process has ended, or a firewall rejects them")
             }
-            Self::Unknown => ("unknown", "it did not answer, and the recordings do not tell why"),
+            Self::Unknown => ("unknown", "it did not answer, and the journals do not show why"),
         }
     }
 
@@ -63,16 +65,16 @@ impl Cause {
     pub(super) const fn next_step(self) -> &'static str {
         match self {
             Self::Crashed | Self::Stopped | Self::Ended | Self::PortClosed => {
-                "check on its host that it runs, and read the end of its log and the kernel's"
+                "check on its host that it is running, and read the end of its log and of the kernel log"
             }
-            Self::Hung | Self::Paused => "check on its host whether the process is stopped, swaps or lacks CPU",
+            Self::Hung | Self::Paused => "check on its host whether the process is stopped, swapping or starved of CPU",
             Self::Unreachable | Self::Vanished | Self::Rebooted | Self::CutOff => {
-                "check that its machine runs, and then its network"
+                "check that its machine is running, then check its network"
             }
             Self::NotReceiving | Self::NotSending | Self::Rejected => "check its firewall, for UDP and TCP",
             Self::Partition | Self::AccuserCutOff | Self::Loss => "check the network between it and its accuser",
-            Self::WrongKey | Self::WrongLabel | Self::TlsRefused => "compare its settings with those of its accuser",
-            Self::Unknown => "ask on its own host, or again when it is back",
+            Self::WrongKey | Self::WrongLabel | Self::TlsRefused => "compare its settings with its accuser's settings",
+            Self::Unknown => "ask on its own host, or ask again when it is back",
         }
     }
 }
@@ -87,8 +89,8 @@ pub(super) fn find(evidence: &Evidence<'_>) -> (Cause, String) {
     let started_before = own_lanes().filter(|(_, lane)| lane.start <= since);
     let Some((lane, summary)) = started_before.max_by_key(|(_, lane)| lane.start) else {
         let text = match own_lanes().next() {
-            Some(_) => "begins later; only that of the process before, such as FILE.old, would tell",
-            None => "was not given; it would tell what has happened",
+            Some(_) => "begins after the failure; use the previous process's journal, such as FILE.old",
+            None => "not available",
         };
         return (outside, text.to_owned());
     };
@@ -150,18 +152,18 @@ fn after_the_end(evidence: &Evidence<'_>, summary: &Summary, outside: Cause) -> 
     } else if summary.has_stopped && heard.is_none_or(|heard| heard < summary.end + SECOND) {
         (Cause::Stopped, "with a shutdown")
     } else if summary.is_copy || summary.has_stopped || has_gone_on {
-        (outside, "although it went on running: it was copied early, or had reached its limit")
+        (outside, "although the member kept running: the file was copied early, or had reached its limit")
     } else if evidence.port_refused().is_some() {
         (Cause::Crashed, "without a shutdown (its last seconds may be missing)")
     } else if evidence.is_host_silent() {
         (Cause::Vanished, "without a shutdown: its host failed, or it was still paused, or the file was copied early")
     } else {
-        (outside, "without a shutdown; the accuser's recording would tell whether its host still answered")
+        (outside, "without a shutdown; the accuser's journal would show whether its host still answered")
     };
 
     let end = evidence.survey.clock.show(summary.end);
     let ago = length(evidence.until - summary.end);
-    (cause, format!("ends at {end}, {ago} before, {how}"))
+    (cause, format!("ends at {end}, {ago} earlier, {how}"))
 }
 
 /// A time in which a process did not run. Only bounds of its length are known.
@@ -205,7 +207,7 @@ fn paused(evidence: &Evidence<'_>, lane: usize) -> Option<String> {
     let max = length(stalls.iter().map(|stall| stall.length_max).sum());
     let times = if stalls.len() > 1 { format!(" in {} stalls", stalls.len()) } else { String::new() };
     let start = evidence.survey.clock.show(first.start);
-    Some(format!("shows that it stood still for {min} to {max}{times}, after {start}"))
+    Some(format!("shows that it was paused for {min} to {max}{times}, after {start}"))
 }
 
 /// Describes the error of the member's clock, if one of its packets seems to arrive more than a second before it is
@@ -220,7 +222,7 @@ fn clock_conflict(evidence: &Evidence<'_>, lane: usize) -> Option<String> {
         return None;
     }
     let lead = length(lead);
-    Some(format!("is off by {lead} here: its clocks are wrong, or stood still, as in a paused virtual machine"))
+    Some(format!("is off by {lead} here: its clocks are wrong, or had stopped, as in a paused virtual machine"))
 }
 
 /// How much may be missing at the end of a recording, which is written every five seconds.

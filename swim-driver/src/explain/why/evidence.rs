@@ -210,11 +210,11 @@ impl<'a> Evidence<'a> {
         let when = |entry: &Entry| {
             let time = self.survey.clock.show(entry.time);
             let ago = length(self.until - entry.time);
-            format!("{time}, {ago} before, by {}", entry.member)
+            format!("{time}, {ago} earlier, by {}", entry.member)
         };
 
         let heard = self.last_heard();
-        let mut lines = vec![("last heard", heard.map_or_else(|| "not by a recorded member".to_owned(), when))];
+        let mut lines = vec![("last heard", heard.map_or_else(|| "not in the available journals".to_owned(), when))];
         let answer = self.before.iter().rev().find(|entry| self.is_from_member(entry) && entry.find("ack").is_some());
         if heard.is_some_and(|heard| heard.time >= self.since)
             && let Some(answer) = answer
@@ -234,7 +234,7 @@ impl<'a> Evidence<'a> {
         let confirmation = if self.has_accuser {
             "could not reach it either"
         } else {
-            "could not reach it; others may not be recorded"
+            "could not reach it; other witnesses may be missing from the journals"
         };
 
         let groups = [(confirmed, confirmation), (pending, "had not replied yet"), (self.suspecting(), "suspected it")];
@@ -245,7 +245,7 @@ impl<'a> Evidence<'a> {
             }
         }
 
-        let none = if self.has_accuser { "none" } else { "not among the recordings" };
+        let none = if self.has_accuser { "none" } else { "not in the available journals" };
         if parts.is_empty() { none.to_owned() } else { parts.join("; ") }
     }
 
@@ -268,7 +268,6 @@ impl<'a> Evidence<'a> {
         for (kind, words) in [
             ("crash_confirmed", "; its connection was closed, and its port refused a new one"),
             ("suspicion_over", "; a suspicion was not refuted in time"),
-            ("silence_unconfirmed", "; it had too few witnesses, and told nobody"),
         ] {
             if own.clone().any(|entry| self.about(entry, kind).is_some()) {
                 text.push_str(words);
@@ -276,10 +275,14 @@ impl<'a> Evidence<'a> {
         }
 
         if self.port_refused().is_some() && !self.has_ended() {
-            text.push_str("; a dial to it was refused, by a closed port or by a firewall");
+            text.push_str("; a connection to it was refused, by a closed port or by a firewall");
         }
-        if self.is_accuser_isolated {
-            text.push_str("; no other member answered it either");
+        let accuser = self.accuser;
+        if own.clone().any(|entry| self.about(entry, "silence_unconfirmed").is_some()) {
+            let who = if self.witnesses().confirmed.is_empty() { "no other member" } else { "too few members" };
+            let _ = write!(text, "; {who} could confirm this, so only {accuser} marked it as failed");
+        } else if self.is_accuser_isolated {
+            let _ = write!(text, "; no other member answered {accuser} either");
         }
         text
     }

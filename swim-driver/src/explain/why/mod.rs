@@ -202,7 +202,7 @@ impl<'a> Inquiry<'a> {
                 cause = refusal;
                 lines.push(("refused", text));
             }
-            lines.push(("its recording", own_recording));
+            lines.push(("its journal", own_recording));
             let if_restarted = if cause == Cause::Unknown { cause::if_restarted(&evidence) } else { None };
             let since = evidence.since;
             let was_heard = evidence.is_heard_late();
@@ -249,7 +249,7 @@ impl Explanation {
         self.lines.push(("its port now", text.to_owned()));
         if !together.is_empty() {
             let names = list(together.iter().map(String::as_str));
-            self.lines.push(("failed with", format!("{names}; look for what they share")));
+            self.lines.push(("also failed", format!("{names}. Look for a common cause")));
         }
         self.lines.push(("next step", self.cause.next_step().to_owned()));
     }
@@ -293,7 +293,7 @@ impl Explanation {
     }
 
     pub fn json(&self, clock: Clock) -> Value {
-        let lines = self.all_lines(clock).into_iter().map(|(label, line)| (label.replace(' ', "_"), line.into()));
+        let lines = self.all_lines(clock).into_iter().map(|(label, line)| (json_key(label), line.into()));
         json!({
             "member": self.member,
             "time": clock.timestamp(self.time).map(|time| format!("{time:.6}")),
@@ -302,6 +302,15 @@ impl Explanation {
             "cause": self.cause.words().0,
             "details": lines.collect::<serde_json::Map<_, _>>(),
         })
+    }
+}
+
+/// The key of a line in JSON. Scripts read these keys, so they do not follow every label.
+fn json_key(label: &str) -> String {
+    match label {
+        "its journal" => "its_recording".to_owned(),
+        "also failed" => "failed_with".to_owned(),
+        _ => label.replace(' ', "_"),
     }
 }
 
@@ -320,3 +329,14 @@ const GENERAL: &[&str] = &["stall", "clock_jump", "stream_refused", "tls_refused
 const SPREAD_MAX: Time = 60 * SECOND;
 const RECENT_MAX: usize = 200_000;
 const NAMES_MAX: usize = 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_keys_in_json_are_stable() {
+        let keys = ["its journal", "also failed", "last heard"].map(json_key);
+        assert_eq!(keys, ["its_recording", "failed_with", "last_heard"]);
+    }
+}

@@ -9,7 +9,7 @@ use super::cause::Cause;
 use super::evidence::Evidence;
 use super::{list, stalled};
 use crate::explain::clock::{SECOND, Time};
-use crate::explain::entry::{Entry, Fate};
+use crate::explain::entry::{Entry, Fate, counted};
 
 /// The cause, and what the member's own recording in `lane` shows.
 pub(super) fn find(evidence: &Evidence<'_>, lane: usize) -> (Cause, String) {
@@ -168,9 +168,10 @@ impl<'a> TrafficFacts<'a> {
         }
     }
 
-    /// The text that follows "its recording".
+    /// The text that follows "its journal".
     fn describe(&self, cause: Cause) -> String {
-        let mut text = format!("shows that it ran, sent {} packets and received {}", self.sent, self.received);
+        let sent = counted(self.sent, "packet");
+        let mut text = format!("shows that it ran, sent {sent} and received {}", self.received);
         for (tally, direction) in [(self.incoming, "to"), (self.outgoing, "from")] {
             if tally.all > 0 {
                 text += &format!("; {} of {} {direction} it were lost or late", tally.missed(), tally.all);
@@ -184,9 +185,9 @@ impl<'a> TrafficFacts<'a> {
         }
 
         if cause == Cause::Unknown && !self.has_sent_datagram && !self.is_answered {
-            text += "; its connections stalled, which TCP does if the network fails in either direction";
+            text += "; its TCP connections stalled, so the network may have failed in either direction";
         } else if self.can_send().is_none() {
-            text += "; only the others' recordings would tell whether it could send";
+            text += "; only the other members' journals would show whether it could send";
         }
         text
     }
@@ -364,8 +365,8 @@ mod tests {
     fn the_text_of_each_pattern() {
         for (incoming, outgoing, words, end) in [
             (Some(2), Some(3), "", "0; 8 of 10 to it were lost or late; 7 of 10 from it were lost or late"),
-            (None, None, "", "0; only the others' recordings would tell whether it could send"),
-            (None, None, "tcp", "0; its connections stalled, which TCP does if the network fails in either direction"),
+            (None, None, "", "0; only the other members' journals would show whether it could send"),
+            (None, None, "tcp", "0; its TCP connections stalled, so the network may have failed in either direction"),
             (None, None, "pair hears-judge", "1; without a third member, the fault may be at either end"),
             (Some(0), None, "hears-other", "1; 10 of 10 to it were lost or late; it still heard c"),
         ] {
