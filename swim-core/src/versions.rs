@@ -58,6 +58,6 @@ pub struct VersionRange {
 
 impl fmt::Display for VersionRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} (of {} to {})", self.current, self.min, self.max)
+        write!(f, "{} (supports {} to {})", self.current, self.min, self.max)
     }
 }

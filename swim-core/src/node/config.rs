@@ -252,13 +252,13 @@ pub const SERF_PROTOCOLS: (u8, u8) = (2, 5);
 #[non_exhaustive]
 pub enum ConfigError {
     /// The name is empty, longer than [`NAME_LEN_MAX`] bytes, or not UTF-8.
-    #[error("node name must be UTF-8 of 1 to {NAME_LEN_MAX} bytes, this one has {len} bytes")]
+    #[error("node name must be 1 to {NAME_LEN_MAX} bytes of UTF-8 (its length is {len})")]
     Name {
         /// The length of the name in bytes.
         len: usize,
     },
     /// Other members would be unable to reach this address: it is unspecified (`0.0.0.0` or `::`), or its port is 0.
-    #[error("cannot advertise {0}: others could not reach it")]
+    #[error("cannot advertise {0}: other members need a specific IP address and port")]
     Advertise(SocketAddr),
     /// The tags are too long when encoded.
     #[error(transparent)]
@@ -270,7 +270,7 @@ pub enum ConfigError {
     #[error(fmt = fmt_protocol)]
     Protocol(u8),
     /// A limit for published values exceeds [`VALUES_LEN_MAX`].
-    #[error("{field} is {limit}, at most {VALUES_LEN_MAX} is possible")]
+    #[error("{field} is {limit}, but the maximum is {VALUES_LEN_MAX}")]
     ValueSizeLimit {
         /// The name of the field that contains the limit.
         field: &'static str,
@@ -281,10 +281,10 @@ pub enum ConfigError {
     #[error("user event size limit exceeds limit of {USER_EVENT_LEN_MAX} bytes")]
     UserEventSizeLimit(usize),
     /// The limit for messages to one member exceeds [`MESSAGE_LEN_MAX`].
-    #[error("serf.message_size_limit is {0}, and at most {MESSAGE_LEN_MAX} bytes are possible")]
+    #[error("serf.message_size_limit is {0}, but the maximum is {MESSAGE_LEN_MAX}")]
     MessageSizeLimit(usize),
     /// `serf.heal_interval_max` is less than `serf.heal_interval`.
-    #[error("serf.heal_interval_max is {max:?}, less than serf.heal_interval, {interval:?}")]
+    #[error("serf.heal_interval_max ({max:?}) must not be less than serf.heal_interval ({interval:?})")]
     HealIntervals {
         /// The configured `heal_interval`.
         interval: Duration,

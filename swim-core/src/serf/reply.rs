@@ -78,7 +78,7 @@ pub enum ExchangeError {
     Stream(StreamFailure),
     /// The peer closed the stream without answering. It may use a different label, protocol or version, or it may have
     /// too many open streams.
-    #[error("closed without an answer (another label, wire format or version, or too many streams there?)")]
+    #[error("the peer closed the connection")]
     Closed,
     /// The peer did not answer in time. With [`Transport::UdpOnly`](crate::Transport::UdpOnly), a peer that never
     /// answers at all causes a different error, whose message names that transport.
@@ -89,7 +89,7 @@ pub enum ExchangeError {
     Frame(StreamError),
     /// The peer could not read this node's message. The two sides use different encryption keys, or only one side has a
     /// key.
-    #[error("it could not read our message (another encryption key, or none?)")]
+    #[error("the peer could not read this member's message, probably because their encryption keys differ")]
     Rejected,
     /// The peer sent a message of an unexpected kind.
     #[error("unexpected answer")]
@@ -104,7 +104,7 @@ pub enum ExchangeError {
     #[error("it belongs to another cluster")]
     Foreign,
     /// Another live member is using this node's name. Contains that member's address.
-    #[error("another live member, at {0}, has our name")]
+    #[error("this member's name is already used by the member at {0}")]
     NameTaken(SocketAddr),
     /// A timeout with [`Transport::UdpOnly`](crate::Transport::UdpOnly), in which the peer has not even accepted the
     /// stream. It differs from `TimedOut` only so that its text can name the setting.
@@ -116,9 +116,9 @@ pub enum ExchangeError {
 #[expect(clippy::wildcard_enum_match_arm, reason = "only the errors about keys have texts of their own")]
 fn fmt_frame(error: &StreamError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     match error {
-        StreamError::SealedWithoutKeys => f.write_str("it encrypts, but this member has no key"),
-        StreamError::NotSealed => f.write_str("it does not encrypt, but this member has a key"),
-        StreamError::NotOpened => f.write_str("it encrypts with a key that this member lacks"),
+        StreamError::SealedWithoutKeys => f.write_str("the peer is encrypting, but this member has no key"),
+        StreamError::NotSealed => f.write_str("the peer is not encrypting, but this member has a key"),
+        StreamError::NotOpened => f.write_str("the peer uses a different key, or its answer was damaged"),
         _ => write!(f, "unreadable answer: {error}"),
     }
 }

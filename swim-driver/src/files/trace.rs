@@ -300,7 +300,7 @@ impl Trace {
             return;
         }
         if waiting.batch.inputs.len() + bytes.len() > TRACE_WAITING_MAX {
-            error!(target: "swim_driver::trace", "the trace ends here: its file cannot be written as fast as the node works");
+            error!(target: "swim_driver::trace", "the trace ends here: the disk is too slow");
             count(&self.failed);
             waiting.over = true;
         } else {
@@ -382,7 +382,10 @@ impl Trace {
             Ok(true) => return !over,
             Ok(false) if over => {}
             Ok(false) => {
-                warn!(target: "swim_driver::trace", bytes_max = files.options.bytes_max, "the trace ends here: its files have reached their limit; only the journal goes on");
+                warn!(
+                    target: "swim_driver::trace", bytes_max = files.options.bytes_max,
+                    "the trace ends here: its files have reached their limit; only the journal continues"
+                );
                 count(&self.full);
                 let mut waiting = lock(&self.waiting);
                 waiting.is_full = true;

@@ -15,10 +15,10 @@ use crate::runtime::Runtime;
 pub enum RunError {
     /// Another member has the same name, and keeps it. This member has stopped without leaving the cluster: a leave is
     /// announced by name, so the cluster would have marked the other member as left.
-    #[error("another member has the name of this one")]
+    #[error("this member's name is already used by another member")]
     NameLost,
     /// The member has left, but the other members may not know that yet.
-    #[error("the others may not know of the leave: {0}")]
+    #[error("other members may not know that this member has left: {0}")]
     Leave(CommandError),
     /// The member stopped before the signal.
     #[error("{STOPPED}")]

@@ -32,8 +32,8 @@ impl Refusal {
     /// Checks that the first bytes of a stream are no TLS record. No message of either wire begins like one.
     pub(crate) fn check_plain(first: &[u8]) -> io::Result<()> {
         match first {
-            [ALERT, 3, ..] => Err(Self::new("the peer accepts only TLS, and we have dialled without it").into()),
-            [HANDSHAKE, 3, ..] => Err(Self::new("we refused a peer that uses TLS, because we have none").into()),
+            [ALERT, 3, ..] => Err(Self::new("the peer accepts only TLS, but this member connected without it").into()),
+            [HANDSHAKE, 3, ..] => Err(Self::new("the peer uses TLS, but this member does not").into()),
             _ => Ok(()),
         }
     }

@@ -45,7 +45,7 @@ fn fatal(config: &Config) -> impl Iterator<Item = (&'static str, &'static str)> 
             "advertise",
             "a multicast or broadcast address accepts no connections",
         ),
-        (config.stream_bytes_max <= 128, "stream_bytes_max", "no join fits into so few bytes"),
+        (config.stream_bytes_max <= 128, "stream_bytes_max", "it is too small for a join"),
         (swim.members_max == 1, "swim.members_max", "it includes this member, so there is no room for another one"),
         (
             versions.min == 0 || !(versions.min..=versions.max).contains(&versions.current),
@@ -55,7 +55,7 @@ fn fatal(config: &Config) -> impl Iterator<Item = (&'static str, &'static str)> 
         (
             config.wire.codec == Codec::Serf && swim.probe_timeout.is_zero() && !swim.probe_interval.is_zero(),
             "swim.probe_timeout",
-            "with zero, no failure is detected on Serf's wire",
+            "with zero, Serf's protocol detects no failures",
         ),
         (
             may_be_native && swim.stall_tolerance.is_none() && presets.iter().all(|it| timing(it) != timing(swim)),
@@ -73,11 +73,11 @@ fn harmful(config: &Config) -> impl Iterator<Item = (&'static str, &'static str)
         (
             !allowed.is_empty() && !allowed.iter().any(|network| network.contains(config.advertise.ip())),
             "swim.allowed_networks",
-            "it lacks the advertised address, so members with the same setting refuse this one",
+            "it does not include the advertised address, so members with the same setting refuse this member",
         ),
         (swim.probe_timeout.is_zero(), "swim.probe_timeout", "with zero, every ping times out"),
         (serf.broadcast_timeout.is_zero(), "serf.broadcast_timeout", "with zero, every change of tags times out"),
-        (serf.query_timeout_mult == 0, "serf.query_timeout_mult", "with zero, queries end before their answers"),
+        (serf.query_timeout_mult == 0, "serf.query_timeout_mult", "with zero, queries end before their answers arrive"),
         (
             serf.queue_depth_max == 0 && serf.queue_depth_min == 0,
             "serf.queue_depth_max",

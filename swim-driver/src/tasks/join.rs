@@ -114,8 +114,14 @@ pub enum SeedError {
 }
 
 fn fmt_exchange(error: &ExchangeError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    let is_unexplained = matches!(error, ExchangeError::Closed | ExchangeError::Stream(StreamFailure::Reset));
-    write!(f, "{error}{}", if is_unexplained { "; the seed's log may give the reason" } else { "" })
+    let hint = if *error == ExchangeError::Closed {
+        "; check that the label and the wire format match, or read the seed's log"
+    } else if *error == ExchangeError::Stream(StreamFailure::Reset) {
+        "; the seed's log may give the reason"
+    } else {
+        ""
+    };
+    write!(f, "{error}{hint}")
 }
 
 impl fmt::Display for JoinError {
@@ -212,7 +218,7 @@ impl Seeds {
         for seed in seeds.iter().filter(|seed| !seed.is_empty()) {
             for part in parts(seed) {
                 if let Err(error) = parse(part, default_port) {
-                    warn!(target: "swim_driver::join", %seed, %error, "this is no seed");
+                    warn!(target: "swim_driver::join", %seed, %error, "invalid seed address");
                 }
             }
         }

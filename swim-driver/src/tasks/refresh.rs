@@ -124,8 +124,8 @@ fn publish_as_of<R: Runtime>(shared: &Shared<R>, asked: Instant, news: Vec<(Stri
         for seed in shared.names.review_hold(|address| members.contains(&advertised(address))) {
             warn!(
                 target: "swim_driver::seeds", %seed,
-                "a new seed is no member, and is not tried while a former seed is one; to unite with its cluster, \
-                 run 'swim join {seed}'"
+                "a new seed is not a member, so it is not tried while a former seed is still a member. To merge with \
+                 its cluster, run 'swim join {seed}'"
             );
         }
     }

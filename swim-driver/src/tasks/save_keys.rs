@@ -29,7 +29,9 @@ pub(crate) async fn keep<R: Runtime>(shared: Arc<Shared<R>>, path: PathBuf, stor
             let write = move || store(&path, &keyring, failure.as_deref()).err();
             // A slow disk must not delay probes.
             failure = if shared.runtime.has_threads() {
-                on_thread("swim-keyring", write).await.unwrap_or(Some("no thread can write the keys".into()))
+                on_thread("swim-keyring", write)
+                    .await
+                    .unwrap_or(Some("the thread that writes the keys could not run".into()))
             } else {
                 write()
             };

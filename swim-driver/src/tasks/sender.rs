@@ -60,7 +60,10 @@ impl Sender {
                         return;
                     }
                     count(&shared.io.sends_blocked);
-                    debug!(target: "swim_driver::sender", %to, "no room to send for too long, datagram dropped");
+                    debug!(
+                        target: "swim_driver::sender", %to,
+                        "dropped a datagram because the send buffer stayed full"
+                    );
                 }
                 // Drop the datagram. The protocol tolerates the loss, and one unreachable peer must not delay the
                 // datagrams to all others.
@@ -74,7 +77,7 @@ impl Sender {
                     let now = shared.runtime.now();
                     if self.complained.is_none_or(|at| now.saturating_duration_since(at) >= QUIET) {
                         self.complained = Some(now);
-                        warn!(target: "swim_driver::sender", %to, %error, "cannot send");
+                        warn!(target: "swim_driver::sender", %to, %error, "cannot send a datagram");
                     }
                 }
             }

@@ -22,16 +22,17 @@ impl Stalls {
         let is_news = stall > self.limit && self.warned.is_none_or(|at| now - at >= WARNING_INTERVAL);
         if is_news {
             self.warned = Some(now);
+            let seconds = stall.as_secs_f64();
             warn!(
                 target: "swim_driver::drive", ms = stall.as_millis(), cause = %CAUSE, runtime_hint = %RUNTIME_HINT,
-                "this member has stood still, and may be declared failed"
+                "this member was paused or starved of CPU for {seconds:.1} s, and may be marked as failed"
             );
         }
         is_news
     }
 }
 
-const CAUSE: &str = "the process was paused or had no processor";
+const CAUSE: &str = "the process was paused or starved of CPU";
 const RUNTIME_HINT: &str = "a task may also block its runtime: see `Tokio::own_thread`";
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 

@@ -33,7 +33,7 @@ pub(crate) async fn follow<R: Runtime>(shared: Arc<Shared<R>>) {
             match error {
                 Some(error) if warned.as_ref().is_none_or(|(same, at)| *same != error || now - *at >= REMINDER) => {
                     warn!(name: "tls_reload_failed", target: TARGET, error = %error,
-                        "Cannot reload TLS, its earlier content stays in use: {error}");
+                        "Cannot reload a TLS file, so its previous content stays in use: {error}");
                     warned = Some((error, now));
                 }
                 Some(_) => {}
@@ -93,7 +93,7 @@ pub(crate) async fn reload<R: Runtime>(runtime: &R, endpoint: &Arc<Endpoint>) ->
     } else if runtime.has_threads() {
         let endpoint = endpoint.clone();
         let read = on_thread("swim-tls", move || read(&endpoint, SETTLE)).await;
-        read.unwrap_or_else(|| (None, Err(TlsError("no thread can read the files".into()))))
+        read.unwrap_or_else(|| (None, Err(TlsError("the thread that reads the files could not run".into()))))
     } else {
         read(endpoint, Duration::ZERO)
     };

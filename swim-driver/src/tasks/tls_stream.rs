@@ -67,7 +67,7 @@ async fn handshake(
             return Ok(raw);
         }
         raw.write_all(&UNEXPECTED_MESSAGE).await?;
-        return Err(Refusal::new("we refused a peer without TLS").into());
+        return Err(Refusal::new("this member refused a peer without TLS").into());
     }
 
     let hello = LazyConfigAcceptor::new(Acceptor::default(), raw).await?;
@@ -104,7 +104,7 @@ pub(crate) async fn connect<R: Runtime>(
     match TlsConnector::from(credentials.client.clone()).connect(endpoint.names.indicated.clone(), raw.clone()).await {
         Ok(stream) => secure(endpoint, credentials, stream.into(), peer),
         Err(error) if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => {
-            let text = "the peer has closed the connection in the handshake: it runs without TLS, or is overloaded";
+            let text = "the peer closed the connection during the handshake: it runs without TLS, or is overloaded";
             Err(Refusal { is_doubtful: true, ..Refusal::new(text) }.into())
         }
         Err(error) => {
@@ -149,7 +149,7 @@ async fn invalidated(
         if !Arc::ptr_eq(&current, &credentials) {
             // This is no refusal yet: the peer may have a new certificate by now, and the next handshake will tell.
             if current.loaded.as_ref().is_none_or(|loaded| loaded.verifier.verify(&chain, is_server).is_err()) {
-                return io::Error::other("the peer is to be verified again");
+                return io::Error::other("the TLS files have changed, so the peer must be verified again");
             }
             credentials = current;
         }

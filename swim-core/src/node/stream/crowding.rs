@@ -179,8 +179,8 @@ impl Streams {
         let (counter, cause) = match limit {
             Limit::Streams => (&mut stats.streams_over_limit, "too many streams are open"),
             Limit::Bytes => (&mut stats.stream_bytes_over_limit, "streams hold too many bytes"),
-            Limit::Time => (&mut stats.stream_requests_delayed, "requests take too much processor time"),
-            Limit::Requests => (&mut stats.stream_requests_over_limit, "too many requests wait"),
+            Limit::Time => (&mut stats.stream_requests_delayed, "requests take too much CPU time"),
+            Limit::Requests => (&mut stats.stream_requests_over_limit, "too many requests are waiting"),
             Limit::Items => (&mut stats.state_items_over_limit, "a full state has too many items for its length"),
             Limit::Replay => (&mut stats.stream_replays, "a recorded request was sent again"),
         };

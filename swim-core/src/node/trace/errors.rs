@@ -15,10 +15,10 @@ pub enum ReplayError {
     #[error("not a trace")]
     NoTrace,
     /// This build does not support the recording's format version.
-    #[error("trace of format version {0}, this build reads up to {VERSION}")]
+    #[error("the trace has format version {0}, but this build reads only versions up to {VERSION}")]
     Version(u16),
     /// The keys differ from the recorded node's keys.
-    #[error("the recorded node had {expected} keys, and the given ones are not the same")]
+    #[error("the given keys differ from the recorded node's keys (it had {expected})")]
     Keys {
         /// The number of keys that the recorded node had.
         expected: usize,
@@ -35,14 +35,14 @@ pub enum ReplayError {
     #[error("recorded configuration: {0}")]
     Config(ConfigError),
     /// A record cannot be read.
-    #[error("damaged after {inputs} inputs")]
+    #[error("the trace is damaged after input {inputs}")]
     Damaged {
         /// Number of inputs before the record.
         inputs: u64,
     },
     /// The outputs differ from the recorded outputs. They are compared at each checkpoint, which contains a hash of all
     /// outputs so far.
-    #[error("other outputs than recorded, after input {agreed} and not later than input {inputs}")]
+    #[error("the replay diverged from the recording after input {agreed}, at or before input {inputs}")]
     Diverged {
         /// Number of inputs before the last checkpoint that matched. The outputs began to differ after this checkpoint.
         agreed: u64,
@@ -53,7 +53,7 @@ pub enum ReplayError {
 
 fn fmt_admission(name: &Option<String>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     match name {
-        Some(name) => write!(f, "the recorded node asked the admission function {name:?}"),
+        Some(name) => write!(f, "the recorded node used the admission function {name:?}"),
         None => f.write_str("the recorded node had no admission function"),
     }
 }

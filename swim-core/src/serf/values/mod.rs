@@ -340,7 +340,7 @@ pub enum ValueError {
         limit: usize,
     },
     /// The node uses Serf's protocol, which supports tags but not values.
-    #[error("Serf's wire format has no values: use tags, or the native wire format")]
+    #[error("Serf's wire format does not support values: use tags, or the native wire format")]
     SerfWire,
     /// The node is leaving or has left.
     #[error("the node is leaving or has left")]

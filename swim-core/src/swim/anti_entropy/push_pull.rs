@@ -24,7 +24,7 @@ use crate::wire::message::{Bytes, Entry, FromCluster, PushPull, PushPullHeader, 
 #[non_exhaustive]
 pub enum MergeError {
     /// No live member in the received state supports protocol versions that are compatible with this node's.
-    #[error("incompatible versions: we speak {ours}, they {theirs}")]
+    #[error("incompatible versions: this member uses {ours}, but the peer uses {theirs}")]
     Versions {
         /// The protocol versions that this node supports.
         ours: Versions,

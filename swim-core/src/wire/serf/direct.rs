@@ -164,9 +164,9 @@ impl Refusal {
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Misaddressed => "somebody else has that member's address by now",
+            Self::Misaddressed => "another member now uses the receiver's address",
             Self::Stranger => "the receiver does not know this node as a member",
-            Self::TooLong => "longer than the receiver allows (its serf.message_size_limit)",
+            Self::TooLong => "the message exceeds the receiver's serf.message_size_limit",
             Self::Full => "the receiver's event queue is full, try again later",
             Self::Other => "refused by the receiver",
         })

@@ -190,7 +190,10 @@ impl Waiting {
         });
         self.len += lines.len() as u64;
         if let Err(error) = written {
-            warn!(target: "swim_driver::snapshot", path = %path.display(), %error, "the snapshot cannot note which events are unread");
+            warn!(
+                target: "swim_driver::snapshot", path = %path.display(), %error,
+                "cannot record the unread events in the snapshot"
+            );
             self.complete_at = None;
         }
     }

@@ -48,7 +48,10 @@ impl Contents {
         }
 
         if bad > WARNINGS_MAX {
-            warn!(target: "swim_driver::snapshot", lines = bad, "most of the bad lines in the snapshot are not shown");
+            warn!(
+                target: "swim_driver::snapshot", lines = bad,
+                "the snapshot contains more invalid lines than were logged"
+            );
         }
         Ok(Self { ledger: ledger.finish(), is_torn: !line.is_empty(), ..contents })
     }

@@ -28,7 +28,7 @@ pub(crate) fn check(path: &Path) -> io::Result<()> {
     } else {
         Err(io::Error::new(
             ErrorKind::InvalidData,
-            "not a snapshot, and left alone (remove it, or choose another path)",
+            "not a snapshot, so it was not overwritten (remove it, or choose another path)",
         ))
     }
 }

@@ -37,7 +37,10 @@ impl SyncJob {
         let listed = if is_listed { Ok(()) } else { platform::sync_entry(&self.path) };
         let synced = listed.and(platform::sync(file, File::sync_data));
         if let Err(error) = &synced {
-            error!(target: "swim_driver::snapshot", path = %self.path.display(), %error, "the snapshot may not be on the disk");
+            error!(
+                target: "swim_driver::snapshot", path = %self.path.display(), %error,
+                "cannot sync the snapshot to disk"
+            );
         }
 
         let mut waiting = lock(&self.shared.waiting);

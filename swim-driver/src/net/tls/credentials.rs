@@ -46,10 +46,18 @@ impl Credentials {
     pub(crate) fn first(settings: &Tls, names: &Names) -> Result<Self, TlsError> {
         if let Source::Rustls(client, server) = &settings.source {
             if settings.crl.is_some() || settings.provider.is_some() {
-                return Err(TlsError("configurations of rustls bring their own revocation lists and provider".into()));
+                return Err(TlsError(
+                    "`crl` and `provider` cannot be combined with rustls configurations; set them in \
+                    those configurations"
+                        .into(),
+                ));
             }
             if server.ticketer.enabled() {
-                return Err(TlsError("with a ticketer, a revoked member could resume its session".into()));
+                return Err(TlsError(
+                    "the server configuration must not have a ticketer, because a revoked member could \
+                    resume its session"
+                        .into(),
+                ));
             }
             return Ok(Self::new(ClientConfig::clone(client), ServerConfig::clone(server), None));
         }
@@ -105,7 +113,7 @@ impl Credentials {
         let validity = Validity::of_chain(&chain).ok_or_else(|| files.cert.error("the certificate has no dates"))?;
 
         let identity = Arc::new(SingleCertAndKey::from(identity));
-        let unfit = |error| TlsError(format!("the provider of cryptography cannot be used for TLS 1.3: {error}"));
+        let unfit = |error| TlsError(format!("the crypto provider cannot be used for TLS 1.3: {error}"));
         let client = ClientConfig::builder_with_provider(provider.clone()).with_protocol_versions(&[&TLS13]);
         let client = client.map_err(unfit)?.dangerous().with_custom_certificate_verifier(verifier.clone());
         let server = ServerConfig::builder_with_provider(provider).with_protocol_versions(&[&TLS13]);
@@ -122,7 +130,7 @@ impl Credentials {
     /// Logs a revocation list that may have no effect.
     pub(crate) fn warn_of_lists(&self) {
         if let Some(Loaded { files: Files { crl: Some(file), .. }, has_foreign_list: true, .. }) = &self.loaded {
-            let text = file.error("a list is from none of our CAs, and may have no effect");
+            let text = file.error("a CRL is not signed by any trusted CA, and may have no effect");
             warn!(name: "tls_list_foreign", target: TARGET, path = %file.path.display(), "TLS {text}");
         }
     }
@@ -145,8 +153,8 @@ impl Credentials {
         match old.verifier.lists.0.iter().filter(stays).map(|list| lists.readmitted(list)).sum::<usize>() {
             0 => Ok(self),
             count => Err(file.error(format!(
-                "a list is missing, or older than the one in use (revoked certificates that it lacks: {count}). \
-                 Install the newest list, or restart this member to readmit them"
+                "a CRL is missing, or older than the one in use (revoked certificates that it lacks: {count}). Install \
+                 the newest CRL, or restart this member to readmit them"
             ))),
         }
     }
@@ -173,7 +181,8 @@ fn provider(settings: &Tls) -> Result<Arc<CryptoProvider>, TlsError> {
     let chosen = settings.provider.clone().or_else(|| CryptoProvider::get_default().cloned());
     #[cfg(feature = "tls")]
     let chosen = chosen.or_else(|| Some(Arc::new(ring())));
-    chosen.ok_or_else(|| TlsError("no provider of cryptography is set or installed, and the feature tls is off".into()))
+    chosen
+        .ok_or_else(|| TlsError("no crypto provider is set or installed: set one, or enable the feature `tls`".into()))
 }
 
 /// Leaves out the key exchange with P-384. Rustls chooses it whenever it is offered, and ring takes several times as
@@ -221,4 +230,5 @@ impl Validity {
 }
 
 const TARGET: &str = "swim_driver::tls::credentials";
-const KEY_KINDS: &str = "the key is damaged, or none of RSA with 2048 to 4096 bits, ECDSA with P-256 or P-384, Ed25519";
+const KEY_KINDS: &str =
+    "the key is damaged or unsupported; use RSA with 2048 to 4096 bits, ECDSA with P-256 or P-384, or Ed25519";

@@ -21,19 +21,21 @@ pub(crate) fn explain(error: io::Error) -> io::Error {
 pub(crate) fn refusal(error: &Error) -> Refusal {
     Refusal::new(match error {
         Error::InvalidCertificate(_) | Error::InvalidCertRevocationList(_) => {
-            format!("we refused the peer's certificate: it {}", fault(error))
+            format!("this member refused the peer's certificate: it {}", fault(error))
         }
-        Error::NoCertificatesPresented => "we refused the peer: it has no certificate".into(),
-        Error::AlertReceived(Alert::CertificateRequired) => "the peer refused us: we have no certificate".into(),
+        Error::NoCertificatesPresented => "this member refused the peer: it has no certificate".into(),
+        Error::AlertReceived(Alert::CertificateRequired) => {
+            "the peer refused this member, which sent no certificate".into()
+        }
         Error::AlertReceived(alert) => match alerted_fault(*alert) {
-            Some(fault) => format!("the peer refused our certificate: it {fault}"),
+            Some(fault) => format!("the peer refused this member's certificate: it {fault}"),
             None => format!("the peer refused the connection with the alert {alert:?}"),
         },
         Error::PeerIncompatible(why) => {
-            format!("we refused the peer: it has no TLS version or cipher of ours ({why:?})")
+            format!("the peer and this member share no TLS version or cipher ({why:?})")
         }
-        Error::InvalidMessage(_) => "the peer has sent something other than TLS; it may run without".into(),
-        _ => format!("we refused the connection: {error}"),
+        Error::InvalidMessage(_) => "the peer sent something other than TLS; it may be running without TLS".into(),
+        _ => format!("this member refused the connection: {error}"),
     })
 }
 
@@ -42,12 +44,12 @@ pub(crate) fn refusal(error: &Error) -> Refusal {
 pub(crate) fn fault(error: &Error) -> String {
     let fault = match error {
         Error::InvalidCertificate(fault) => fault,
-        Error::InvalidCertRevocationList(why) => return format!("cannot be checked with its CA's list ({why:?})"),
+        Error::InvalidCertRevocationList(why) => return format!("cannot be checked against its CA's CRL ({why:?})"),
         _ => return format!("cannot be used: {error}"),
     };
     match fault {
         Fault::UnknownIssuer => "is from an unknown CA, or lacks an intermediate certificate".into(),
-        Fault::BadSignature => "is from an unknown CA that has the name of a known one".into(),
+        Fault::BadSignature => "is from an unknown CA with the same name as a trusted CA".into(),
         Fault::ExpiredContext { not_after, .. } => format!("expired at {}", date(not_after.as_secs())),
         Fault::NotValidYetContext { not_before, .. } => {
             format!("is not valid before {}; check the clocks", date(not_before.as_secs()))
@@ -68,7 +70,7 @@ pub(crate) fn fault(error: &Error) -> String {
             "is signed with an unsupported algorithm, such as SHA-1, P-521, or ECDSA with SHA-512".into()
         }
         Fault::Other(other) => match other.0.downcast_ref() {
-            Some(webpki::Error::CaUsedAsEndEntity) => "is that of a CA, not of a member".into(),
+            Some(webpki::Error::CaUsedAsEndEntity) => "is a CA certificate, not a member certificate".into(),
             Some(webpki::Error::UnsupportedCertVersion) => "has version 1, without subject alternative names".into(),
             _ => format!("is invalid ({other})"),
         },

@@ -90,7 +90,7 @@ impl File {
             return Err(self.error("it is DER or UTF-16, at least in part; convert it to PEM in UTF-8"));
         }
         if self.has(b"-BEGIN TRUSTED ")? {
-            return Err(self.error("it has a TRUSTED CERTIFICATE; convert that with 'openssl x509'"));
+            return Err(self.error("it contains a TRUSTED CERTIFICATE; convert it with 'openssl x509'"));
         }
         match T::pem_slice_iter(&tidy(self.content()?)).collect::<Result<Vec<_>, _>>() {
             Ok(objects) if objects.is_empty() => Err(self.error(format!("it has no {kind} in PEM format"))),

@@ -29,8 +29,8 @@ impl Names {
     pub(crate) fn parse(text: &str) -> Result<Self, TlsError> {
         let invalid = |name: &str| {
             let others =
-                if name.contains(['*', ':']) { ", no pattern such as *.db.example, and no literal URI" } else { "" };
-            TlsError(format!("the cluster name {name:?} is no DNS name{others}"))
+                if name.contains(['*', ':']) { ", a pattern such as *.db.example, or a literal URI" } else { "" };
+            TlsError(format!("the cluster name {name:?} is not a DNS name{others}"))
         };
         let names = text.split(',').map(|name| Name::parse(name.trim()).ok_or_else(|| invalid(name)));
         let names: Arc<[_]> = names.collect::<Result<_, _>>()?;

@@ -181,4 +181,5 @@ fn fields<const N: usize>(mut der: &[u8]) -> Option<[Field<'_>; N]> {
 }
 
 const RANDOM_SERIAL_LEN: usize = 8;
-const LIST_KINDS: &str = "a list is damaged, or follows one in DER, or lacks version 2 (openssl: set crlnumber)";
+const LIST_KINDS: &str =
+    "a CRL is damaged, follows another CRL in a DER file, or is not version 2 (openssl: set crlnumber)";

@@ -121,7 +121,7 @@ impl Patience {
         self.spent.iter_mut().for_each(|(_, spent)| *spent += time);
         if has_run_out {
             if self.limit == PATIENCE_MAX {
-                eprintln!("the work of `spawn_blocking` has taken {PATIENCE_MAX:?}; virtual time goes on without it");
+                eprintln!("a `spawn_blocking` task has run for {PATIENCE_MAX:?}; virtual time continues without it");
             }
             self.limit /= 4;
             FIRST_LIMIT.set(self.limit.max(PATIENCE_MIN));

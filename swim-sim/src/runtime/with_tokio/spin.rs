@@ -82,8 +82,8 @@ impl Rounds {
         if self.since_overdue > ROUNDS_MAX {
             LIMIT.set(ms(100));
             panic!(
-                "virtual time does not advance, because a task of tokio never waits. Look for a loop that goes on with \
-                 a closed channel, or with a future that is always ready"
+                "virtual time does not advance, because a tokio task never waits. Look for a loop that spins on a \
+                 closed channel, or on a future that is always ready"
             );
         }
     }
