@@ -379,7 +379,7 @@ impl Elections {
 }
 
 impl Participation {
-    /// Returns the problem if nobody can lead for want of participants. Logs it once, until there has been a leader.
+    /// Returns the problem if too few members take part to elect a leader. Logs it once, until there has been a leader.
     fn review_shortage(&mut self, cx: &mut Cx<'_>, swim: &Swim, peers: &[Name]) -> Option<ElectionProblem> {
         let now = cx.now;
         if self.election.leader(now).is_some() {

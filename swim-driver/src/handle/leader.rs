@@ -98,16 +98,8 @@ impl<R: Runtime> Leader<R> {
     /// when it changes.
     ///
     /// Each time a member becomes the leader, even if it has led before, its token is higher than every earlier token.
-    /// This requires the conditions of [`Cluster::elect`], and one of the following:
-    ///
-    /// - The new leader, or a member of the majority that elects it, knows the previous token. A majority knows each
-    ///   token before it is used, and all messages pass it on. **Give each participant a
-    ///   [`snapshot`](crate::Options::snapshot)**, so that it remembers the token after a restart. The disk must sync
-    ///   within a third of the stall tolerance. A participant that is new, or has restarted without a snapshot, must
-    ///   first learn the token from another participant.
-    /// - The previous token is lower than the new leader's time of day, in microseconds since 1970, which is the
-    ///   minimum for a new token. This holds if the new leader's clock is past the latest time that any earlier
-    ///   leader's clock has ever shown.
+    /// Give each participant a [`snapshot`](crate::Options::snapshot), so that this also holds across restarts. See
+    /// [Fencing tokens](crate#fencing-tokens) for the conditions.
     ///
     /// Tokens fit into an `i64`, and are not consecutive.
     ///

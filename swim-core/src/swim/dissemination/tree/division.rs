@@ -114,7 +114,7 @@ impl<G: Fn(MemberId) -> bool> Divider<G> {
         let mut kept = None;
         for part in Split::of(self.fanout, whole).parts(whole) {
             let is_ours = own_index.is_some() && (part.range.low..=part.range.high).contains(&self.ours.hash);
-            // If the split has separated nothing, keeping the part would repeat this round for ever.
+            // If the split has separated nothing, keeping the part would repeat this round forever.
             if !is_ours || part.members.len() == whole.members.len() {
                 self.assign(part, offset, subranges);
             } else if self.fanout.steady {
