@@ -1,7 +1,7 @@
-//! Names the faulty field in the errors of a file of options.
+//! Names the faulty field in the errors of a file of options, and keeps encryption keys out of them.
 //!
-//! A parser knows the place of an error, but toml shows it only together with the faulty line, which may contain a key.
-//! So the guide advises printing only the message, and the message must name the field.
+//! toml shows the place of an error by quoting the faulty line, which may contain a key. That line is removed, so the
+//! message must name the field.
 //!
 //! `serde_path_to_error` cannot do this. It reports the path only after the parser has returned, when the text of the
 //! error already quotes the line, and the message can no longer be changed.
@@ -181,6 +181,15 @@ impl<'de, S: DeserializeSeed<'de>> DeserializeSeed<'de> for NameSeed<'_, S> {
         };
         self.seed.deserialize(self.name.as_str().into_deserializer())
     }
+}
+
+/// Returns a parser's error on one line, without keys and without the lines that it quotes from the file.
+#[inline]
+pub(super) fn without_source(error: &str) -> String {
+    // toml quotes a line as `7 | text`, and may end with the names of the tables that the error has left.
+    let is_quote = |line: &str| line.trim_start_matches(|c: char| c == ' ' || c.is_ascii_digit()).starts_with('|');
+    let lines: Vec<_> = error.lines().filter(|line| !is_quote(line) && !line.starts_with("in `")).collect();
+    without_keys(&lines.join(": "))
 }
 
 /// Removes encryption keys from an error. serde quotes a value of the wrong type, which may be a misplaced key.
