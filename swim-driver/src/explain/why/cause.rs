@@ -89,7 +89,7 @@ pub(super) fn find(evidence: &Evidence<'_>) -> (Cause, String) {
     let started_before = own_lanes().filter(|(_, lane)| lane.start <= since);
     let Some((lane, summary)) = started_before.max_by_key(|(_, lane)| lane.start) else {
         let text = match own_lanes().next() {
-            Some(_) => "begins after the failure; use the previous process's journal, such as FILE.old",
+            Some(_) => "begins too late; use the previous process's journal, such as FILE.old",
             None => "not available",
         };
         return (outside, text.to_owned());
