@@ -121,7 +121,10 @@ pub(super) async fn settings_that_cannot_work_are_refused<H: Harness>() {
             "probe_timeout",
         ),
         (|o| o.config.values = [("long".into(), vec![0; 1025])].into(), "\"long\": value of 1025 bytes"),
-        (|o| (o.config.wire, o.config.values) = (wire::Config::serf(), [("k".into(), vec![])].into()), "no values"),
+        (
+            |o| (o.config.wire, o.config.values) = (wire::Config::serf(), [("k".into(), vec![])].into()),
+            "support values",
+        ),
     ];
     for (change, expected) in table {
         let mut options = options("a");
