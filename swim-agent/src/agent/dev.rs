@@ -5,7 +5,7 @@ use core::net::SocketAddr;
 use std::env;
 use std::path::{Path, PathBuf};
 
-use swim_tokio::{Cluster, StartError};
+use swim_tokio::Cluster;
 
 use crate::config::{Settings, tls};
 use crate::log::console::Console;
@@ -37,14 +37,6 @@ pub(crate) fn check_interface(flag: &str, name: &str) -> Result<(), String> {
     }
     Err(format!("-dev keeps to the loopback interface: {flag}={name} does not fit (leave -dev out, or the flag)"))
 }
-
-/// A hint for a user who starts a second agent with `-dev` while the first still uses the default ports.
-pub(crate) fn hint(dev: bool, error: &StartError) -> &'static str {
-    if dev && matches!(error, StartError::Bind { .. }) { PORTS_HINT } else { "" }
-}
-
-pub(crate) const PORTS_HINT: &str =
-    " (another agent, perhaps? Choose other ports with -bind=127.0.0.1:PORT and -rpc-addr=127.0.0.1:PORT)";
 
 /// Prints the commands that start a second member and list both members.
 pub(crate) fn print_next_steps(console: &Console, cluster: &Cluster, rpc: &Endpoint) {
