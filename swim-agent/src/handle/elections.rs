@@ -41,16 +41,16 @@ pub(crate) fn parse(texts: &[String], warn: impl Fn(&str)) -> Result<BTreeMap<St
         let (name, size) = text.rsplit_once(':').ok_or_else(|| invalid("write NAME:SIZE, such as cron:3"))?;
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
         if !(1..=NAME_LEN_MAX).contains(&name.len()) || !name.chars().all(is_plain) {
-            return Err(invalid("a name has 1 to 128 letters, digits, dashes, underscores or dots"));
+            return Err(invalid("the name must consist of 1 to 128 letters, digits, dashes, underscores or dots"));
         }
         let size = size.parse::<u16>().ok().filter(|size| *size > 0);
         let size = size.ok_or_else(|| invalid("the size is the number of members that take part, from 1 to 65535"))?;
         if sizes.insert(name.to_owned(), usize::from(size)).is_some_and(|other| other != usize::from(size)) {
-            return Err(invalid("it is also given with another size"));
+            return Err(invalid("the same election is also given with another size"));
         }
         if size == 2 {
             warn(&format!(
-                "Warning: the election '{name}' has the size 2, so nobody leads while either member is down"
+                "Warning: the election '{name}' has a size of 2, so there is no leader while either member is down"
             ));
         }
     }
@@ -61,7 +61,7 @@ pub(crate) fn parse(texts: &[String], warn: impl Fn(&str)) -> Result<BTreeMap<St
 pub(crate) fn check_snapshot(sizes: &BTreeMap<String, usize>, snapshot: &str, is_dev: bool) -> Result<(), String> {
     match sizes.keys().next() {
         Some(name) if snapshot.is_empty() && !is_dev => Err(format!(
-            "The election '{name}' needs a snapshot, or its fencing token may fall after a restart. Set -snapshot or \
+            "The election '{name}' needs a snapshot, or its fencing token may decrease after a restart. Set -snapshot or \
              snapshot_path"
         )),
         Some(_) | None => Ok(()),
@@ -82,7 +82,10 @@ impl Agent {
     /// Fails if the agent does not take part in this election.
     pub(crate) fn election(&self, name: &str) -> Result<Election, String> {
         let Some((size, handle)) = self.elections.0.get(name) else {
-            return Err(format!("this agent takes no part in '{}'; start it with -election", printable(name)));
+            return Err(format!(
+                "this agent does not take part in the election '{}'; start it with -election",
+                printable(name)
+            ));
         };
         let Electorate { others: mut voters, majority, leader } = self.cluster.electorate(name).unwrap_or_default();
         let other_leader = leader.filter(|leader| voters.iter().any(|voter| voter.name == *leader && voter.is_alive));
@@ -123,19 +126,20 @@ fn too_few(voters: &[Voter], alive: usize, own_size: usize, majority: usize) -> 
     let (all, why) = if has_surplus {
         (voters.len(), "because more took part than the size allows")
     } else {
-        (size, "with their larger size")
+        (size, "because they were configured with a larger size")
     };
-    let text = format!("too few participants: {alive} of {all} are there, and it takes {majority}");
+    let verb = if alive == 1 { "is" } else { "are" };
+    let text = format!("{alive} of {all} participants {verb} alive, but {majority} are needed");
     if names.is_empty() { text } else { format!("{text}. Failed members still count {why}: {names}. {FORCE_LEAVE}") }
 }
 
 fn with_remedy(problem: &ElectionProblem, voters: &[Voter]) -> String {
     if let ElectionProblem::TooMany { .. } = problem {
-        format!("{problem}, so two may lead in a partition. Raise the size, or let fewer take part")
+        format!("{problem}, so a partition may have two leaders. Raise the size, or remove participants")
     } else if let ElectionProblem::Disagreement { member, .. } = problem
         && voters.iter().any(|voter| voter.name == *member && !voter.is_alive)
     {
-        format!("{problem}. It has failed, but still counts. {FORCE_LEAVE}")
+        format!("{problem}. That member has failed, but still counts. {FORCE_LEAVE}")
     } else {
         problem.to_string()
     }

@@ -15,7 +15,7 @@ pub(crate) struct Unjoined(Mutex<Option<String>>);
 
 impl Unjoined {
     pub(crate) fn new(join: &Outcome) -> Self {
-        Self(Mutex::new((*join == Outcome::Open).then(|| "it has only just started".to_owned())))
+        Self(Mutex::new((*join == Outcome::Open).then(|| "the agent has only just started".to_owned())))
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<String>> {
