@@ -23,9 +23,7 @@ pub(crate) fn check_loopback(flag: &str, address: SocketAddr) -> Result<(), Stri
     if address.ip().is_loopback() {
         return Ok(());
     }
-    Err(format!(
-        "-dev keeps to the loopback interface: {flag}={address} does not fit (leave -dev out, or use 127.0.0.1)"
-    ))
+    Err(format!("-dev allows only loopback addresses, not {flag}={address}. Remove -dev, or use 127.0.0.1"))
 }
 
 /// Refuses interfaces other than loopback. An unknown name is accepted here, and refused later, when the mDNS settings
@@ -35,7 +33,7 @@ pub(crate) fn check_interface(flag: &str, name: &str) -> Result<(), String> {
     if all.iter().all(|found| found.name != name || found.ip().is_loopback()) {
         return Ok(());
     }
-    Err(format!("-dev keeps to the loopback interface: {flag}={name} does not fit (leave -dev out, or the flag)"))
+    Err(format!("-dev allows only the loopback interface, not {flag}={name}. Remove -dev or {flag}"))
 }
 
 /// Prints the commands that start a second member and list both members.

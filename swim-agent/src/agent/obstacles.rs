@@ -23,7 +23,7 @@ pub(super) async fn find(launch: &Launch, plan: &Plan) -> Vec<String> {
     let mut found = Vec::new();
     for source in &launch.sources {
         if file::files(source).is_ok_and(|files| files.is_empty()) {
-            found.push(format!("{} has no file called *.json, so nothing is read from it", source.display()));
+            found.push(format!("{} contains no *.json file, so nothing is read from it", source.display()));
         }
     }
     let mut fatal = of_paths(plan);
@@ -61,7 +61,7 @@ fn of_paths(plan: &Plan) -> Vec<String> {
 
 fn check_creatable(path: &Path) -> Result<(), String> {
     if path.to_string_lossy().ends_with(std::path::is_separator) {
-        return Err("this names a directory, and not a file".into());
+        return Err("the path names a directory, not a file".into());
     }
     let path = followed(path);
     let directory = path.parent().unwrap_or(&path);
@@ -83,7 +83,7 @@ fn of_listeners(plan: &Plan) -> Vec<String> {
             found.push(format!("{flag}={address}: {fault}"));
         }
         if let Some((other, _)) = listeners[..place].iter().find(|(_, earlier)| overlap(*earlier, address)) {
-            found.push(format!("{flag}={address}: {other} has the same port"));
+            found.push(format!("{flag}={address}: {other} uses the same port"));
         }
     }
     found

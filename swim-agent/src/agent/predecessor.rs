@@ -25,7 +25,7 @@ pub(super) async fn outwait(
     let mut said = None;
     while let Some(what) = in_use(plan) {
         if said.as_ref() != Some(&what) {
-            console.say(&format!("{what} is in use. Waiting up to 5s for an earlier agent to end..."));
+            console.say(&format!("{what} is in use. Waiting up to 5s for an earlier agent to exit..."));
         }
         tokio::select! {
             has_time = predecessor.pause(runtime) => if !has_time {

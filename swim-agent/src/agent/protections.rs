@@ -53,7 +53,8 @@ fn write(what: &str, text: &str) {
     let Some(path) = path(what, &process::id().to_string()) else { return };
     let _ = fs::remove_file(&path);
     if let Err(error) = create_private(&path).and_then(|mut file| file.write_all(text.as_bytes())) {
-        warn!(target: "agent", "Cannot write {}: {error}. A reload will not fail if it needs a restart", path.display());
+        warn!(target: "agent", "Cannot write {}: {error}. 'systemctl reload' cannot report changes that need a \
+            restart", path.display());
     }
 }
 

@@ -37,7 +37,7 @@ fn check(launch: &Launch, console: &Console, warn: fn(&str)) -> Result<(), Strin
     let result = runtime.block_on(async {
         let errors = plan.options.check(&Tokio::current().map_err(failed)?).await;
         for error in errors.map_err(|error| failure::start_text(&error))? {
-            warn(&format!("on this host, the agent would end with: {}", failure::start_text(&error)));
+            warn(&format!("on this host, the agent would exit with: {}", failure::start_text(&error)));
         }
         for obstacle in obstacles::find(launch, &plan).await {
             warn(&obstacle);

@@ -211,7 +211,7 @@ pub(crate) enum Fault {
     NoSuchName,
     #[error("the name has no such record")]
     NoRecord,
-    #[error("the name has no such record there, and the nameserver asks no others")]
+    #[error("the nameserver has no such record, and does not offer recursion")]
     Referral,
     #[error("server misbehaving ({0})")]
     Code(ResponseCode),

@@ -30,7 +30,8 @@ impl Service {
         let len: usize = name.as_bytes().map(|label| label.len() + 1).sum();
         if len == 0 || len > SERVICE_LEN_MAX {
             return Err(format!(
-                "'{cluster}' cannot be the name of a cluster: it must have 1 to 57 bytes between dots, and no more than 80"
+                "'{cluster}' cannot be the name of a cluster: it must have 1 to 57 bytes between dots, and at most 80 \
+                    in total"
             ));
         }
         Ok(Self { cluster: cluster.to_owned(), name })

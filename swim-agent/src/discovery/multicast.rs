@@ -92,7 +92,9 @@ impl Plan {
 
         let plan = Self { service, replay, v4, v6 };
         if plan.v4.is_none() && plan.v6.is_none() {
-            return Err("Invalid mDNS configuration: the interface has no address of an enabled family".to_owned());
+            return Err("Invalid mDNS configuration: the interface has no address for the enabled IP \
+                versions"
+                .to_owned());
         }
         Ok(plan)
     }
@@ -322,7 +324,7 @@ async fn answer(
         };
         // Without this check, a query with a forged sender address could make this host send packets to any other host.
         if !neighbourhood.contains(from.ip()) {
-            debug!(target: "agent.mdns", "Ignored a query of {from}, which is not on the local network");
+            debug!(target: "agent.mdns", "Ignored a query from {from}, which is not on the local network");
             continue;
         }
         // The IPv4 listener is bound to a multicast address. Only Linux lets such a socket send.
@@ -380,7 +382,7 @@ async fn ask(asker: UdpSocket, group: SocketAddr, service: Service, tell: mpsc::
             },
             received = patience.hear(&asker, &mut message) => match received {
                 Ok((_, from)) if !neighbourhood.contains(from.ip()) => {
-                    debug!(target: "agent.mdns", "Ignored an answer of {from}, which is not on the local network");
+                    debug!(target: "agent.mdns", "Ignored an answer from {from}, which is not on the local network");
                 }
                 Ok((len, _)) => for member in service.members(&message[..len]) {
                     // Ignore a full queue, because the next query finds the member again.

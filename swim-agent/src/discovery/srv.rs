@@ -56,13 +56,13 @@ pub(crate) enum Cause {
     NoSuchHost,
     #[error(": {}", io_text(.0))]
     System(#[from] io::Error),
-    #[error(": the service is said not to exist")]
+    #[error(": the SRV record says that the service is not available")]
     Denied,
-    #[error(": nobody but this member")]
+    #[error(": the name lists only this agent")]
     OnlyItself,
     #[error(": no answer within {LIMIT:?}")]
     Late,
-    #[error(": more than {NAMES_MAX} names of services at once")]
+    #[error(": more than {NAMES_MAX} service names at once")]
     TooManyNames,
 }
 
@@ -255,13 +255,13 @@ pub(crate) fn is_service(seed: &str) -> bool {
 /// Parses the configured nameservers.
 pub(crate) fn nameservers(texts: &[String]) -> Result<Vec<SocketAddr>, String> {
     if let Some(beyond) = texts.get(SERVERS_MAX) {
-        return Err(format!("'{beyond}' is one too many: no more than {SERVERS_MAX} are asked"));
+        return Err(format!("'{beyond}' exceeds the limit of {SERVERS_MAX} nameservers"));
     }
     let parse = |text: &String| {
         if text.contains('%') {
             return Err(format!("'{text}' has a zone, which is not supported"));
         }
-        nameserver(text).ok_or(format!("'{text}' is no IP address, with or without a port"))
+        nameserver(text).ok_or(format!("'{text}' is not an IP address with an optional port"))
     };
     texts.iter().map(parse).collect()
 }

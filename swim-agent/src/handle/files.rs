@@ -140,7 +140,11 @@ fn check_is_like(path: &Path, text: &[u8]) -> io::Result<()> {
     let is_like = |old: &str| matches!(old, "" | "null") || old.as_bytes().first() == text.first();
     match json::decode(&old).is_ok_and(|old| is_like(old.trim())) {
         true => Ok(()),
-        false => Err(io::Error::new(ErrorKind::InvalidData, "another kind of file is there, and is left alone")),
+        false => Err(io::Error::new(
+            ErrorKind::InvalidData,
+            "the existing file has other content, so it is not \
+            overwritten",
+        )),
     }
 }
 
@@ -241,7 +245,7 @@ mod tests {
         write_keyring(&path, &ring, None).unwrap();
         assert_eq!((access(&path), read_keyring(&path).unwrap().keys().len()), (old, 1));
         let error = write_tags(&path, &Tags::default()).unwrap_err();
-        assert!(error.ends_with("another kind of file is there, and is left alone"), "{error}");
+        assert!(error.ends_with("the existing file has other content, so it is not overwritten"), "{error}");
         fs::write(&path, "null").unwrap();
         write_tags(&path, &Tags::default()).unwrap();
         assert_eq!((access(&path), fs::read_to_string(&path).unwrap()), (old, "{}".to_owned()));

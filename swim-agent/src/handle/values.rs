@@ -222,7 +222,12 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Contents, String> {
     let document: serde_json::Value = serde_json::from_str(&text).map_err(|error| error.to_string())?;
     match document.get("swim_values").and_then(serde_json::Value::as_u64) {
         Some(VERSION) => {}
-        Some(version) => return Err(format!("it has version {version}, and this agent knows only {VERSION}")),
+        Some(version) => {
+            return Err(format!(
+                "the file has version {version}, but this agent supports only version \
+            {VERSION}"
+            ));
+        }
         None => return Err("not a values file".to_owned()),
     }
     let Document { values, member, .. } = Document::deserialize(document).map_err(|error| error.to_string())?;

@@ -40,7 +40,7 @@ impl Request {
         }
         let parameters = Vec::from_iter(form_urlencoded::parse(query.as_bytes()).into_owned());
         match parameters.iter().find(|(name, _)| !known.contains(&name.as_str())) {
-            Some((name, _)) => Err(format!("unknown parameter {name:?}; there are {}", known.join(", "))),
+            Some((name, _)) => Err(format!("unknown parameter {name:?}; valid parameters: {}", known.join(", "))),
             None => Ok(Parameters(parameters)),
         }
     }

@@ -85,16 +85,16 @@ fn quoted(value: &str) -> String {
 
 pub(crate) const ELECTIONS: [(&str, &str); 3] = [
     ("swim_leader", "1 if this agent leads the election."),
-    ("swim_elections_without_leader", "Elections of this agent in which it knows no leader."),
+    ("swim_elections_without_leader", "Elections in which this agent takes part and knows no leader."),
     ("swim_elections_with_problem", "Elections of this agent with too many participants, or whose settings differ."),
 ];
 
 /// Names and descriptions of the metrics that come from the agent, and not from its cluster member.
 pub(crate) const OWN: [(&str, &str); 4] = [
     ("swim_rpc_clients_total", "RPC clients accepted."),
-    ("swim_rpc_commands_total", "Requests of RPC clients."),
-    ("swim_metric_lines_dropped_total", "Lines that found no room on their way to statsd or statsite."),
-    ("swim_handler_seconds", "Runs of event handlers, by what they are for."),
+    ("swim_rpc_commands_total", "Requests from RPC clients."),
+    ("swim_metric_lines_dropped_total", "Lines for statsd or statsite that were dropped because a queue was full."),
+    ("swim_handler_seconds", "Runs of event handlers, by event type."),
 ];
 
 #[cfg(test)]

@@ -46,7 +46,7 @@ impl Collection {
             match listed.get(wanted) {
                 Some(name) if !asked.contains(name) && asked.len() < ASKED_MAX => asked.push(name.clone()),
                 Some(_) => {}
-                None => _ = collection.unasked.insert(wanted.clone(), "it is not a member any more".into()),
+                None => _ = collection.unasked.insert(wanted.clone(), "it is no longer a member".into()),
             }
         }
         asked.retain(|name| !collection.unasked.contains_key(&name.to_string()));

@@ -76,9 +76,7 @@ async fn remove_stale(path: &Path) -> Result<(), String> {
     // If there is an error, either the file does not exist, or `bind` fails as well and reports a better error.
     let Ok(found) = fs::symlink_metadata(path) else { return Ok(()) };
     if !found.file_type().is_socket() {
-        return Err(
-            "something that is no socket is there, and is left alone (remove it, or choose another path)".into()
-        );
+        return Err("the path exists and is not a socket (remove it, or choose another path)".into());
     }
 
     let why = match UnixStream::connect(path).await {
@@ -100,7 +98,7 @@ async fn remove_stale(path: &Path) -> Result<(), String> {
 pub(crate) fn check_socket_path(path: &Path) -> Result<(), String> {
     SockAddr::unix(path).map_err(|_| "the path is too long for a socket")?;
     if fs::symlink_metadata(path).is_ok_and(|found| !found.file_type().is_socket()) {
-        return Err("something that is no socket is there".into());
+        return Err("the path exists and is not a socket".into());
     }
     Ok(())
 }
