@@ -132,9 +132,10 @@ fn series(label: &str, meaning: &str, field: &str, statsd: &str) -> String {
 }
 
 fn log_events() -> String {
-    let mut page = "# Log events\n\nThese names and fields are stable. \"We\" means the member that logs the event. \
-        Events that other members can cause are\n[rate-limited](../limits.md#a-member). \
-        [Troubleshooting](../troubleshooting.md) explains what to do about the warnings.\n\n## Events\n"
+    let mut page = "# Log events\n\nThese names and fields are stable. \"This node\" and \"this member\" mean the \
+        member that logs the event.\n\"The member\", \"the peer\" and \"the sender\" refer to the fields `member`, \
+        `peer` and `from`. Events that other members\ncan cause are [rate-limited](../limits.md#a-member). \
+        [Troubleshooting](../troubleshooting.md) covers the most common\nwarnings.\n\n## Events\n"
         .to_owned();
     let source = read("swim-core/src/log.rs") + &read("swim-driver/src/net/tls/mod.rs");
     let mut rows: Vec<_> = source.lines().filter_map(|line| line.strip_prefix("//! | `")).collect();
