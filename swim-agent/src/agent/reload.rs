@@ -82,10 +82,7 @@ impl Running<'_> {
             let console = self.console.clone();
             tokio::spawn(async move {
                 if let Err(error) = agent.cluster.reload_tls().await {
-                    console.fail(&format!(
-                        "Failed to reload TLS, so the earlier certificates and keys stay in use: \
-                        {error}"
-                    ));
+                    console.fail(&format!("Failed to reload TLS, so the earlier files stay in use: {error}"));
                 }
             });
         }

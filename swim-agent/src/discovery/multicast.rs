@@ -92,9 +92,7 @@ impl Plan {
 
         let plan = Self { service, replay, v4, v6 };
         if plan.v4.is_none() && plan.v6.is_none() {
-            return Err("Invalid mDNS configuration: the interface has no address for the enabled IP \
-                versions"
-                .to_owned());
+            return Err("Invalid mDNS configuration: the interface has no address of an enabled family".to_owned());
         }
         Ok(plan)
     }

@@ -61,8 +61,8 @@ pub(crate) fn parse(texts: &[String], warn: impl Fn(&str)) -> Result<BTreeMap<St
 pub(crate) fn check_snapshot(sizes: &BTreeMap<String, usize>, snapshot: &str, is_dev: bool) -> Result<(), String> {
     match sizes.keys().next() {
         Some(name) if snapshot.is_empty() && !is_dev => Err(format!(
-            "The election '{name}' needs a snapshot, or its fencing token may decrease after a restart. Set -snapshot or \
-             snapshot_path"
+            "The election '{name}' needs a snapshot, or its fencing token may decrease after a restart. \
+             Set -snapshot or snapshot_path"
         )),
         Some(_) | None => Ok(()),
     }
@@ -165,8 +165,8 @@ mod tests {
             (&["cron:2"],           Ok(2),               true),
             (&["cron"],             Err("NAME:SIZE"),    false),
             (&["cron:0"],           Err("from 1"),       false),
-            (&[":3"],               Err("a name has"),   false),
-            (&["a/b:3"],            Err("a name has"),   false),
+            (&[":3"],               Err("the name"),     false),
+            (&["a/b:3"],            Err("the name"),     false),
             (&["cron:3", "cron:5"], Err("another size"), false),
         ];
         for (texts, expected, warns) in table {

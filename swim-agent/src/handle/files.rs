@@ -140,11 +140,9 @@ fn check_is_like(path: &Path, text: &[u8]) -> io::Result<()> {
     let is_like = |old: &str| matches!(old, "" | "null") || old.as_bytes().first() == text.first();
     match json::decode(&old).is_ok_and(|old| is_like(old.trim())) {
         true => Ok(()),
-        false => Err(io::Error::new(
-            ErrorKind::InvalidData,
-            "the existing file has other content, so it is not \
-            overwritten",
-        )),
+        false => {
+            Err(io::Error::new(ErrorKind::InvalidData, "the existing file has other content, so it is not overwritten"))
+        }
     }
 }
 

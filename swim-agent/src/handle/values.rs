@@ -223,10 +223,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Contents, String> {
     match document.get("swim_values").and_then(serde_json::Value::as_u64) {
         Some(VERSION) => {}
         Some(version) => {
-            return Err(format!(
-                "the file has version {version}, but this agent supports only version \
-            {VERSION}"
-            ));
+            return Err(format!("the file has version {version}, but this agent supports only version {VERSION}"));
         }
         None => return Err("not a values file".to_owned()),
     }

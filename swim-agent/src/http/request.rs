@@ -76,7 +76,7 @@ mod tests {
         for (query, named) in [
             ("%ff=x", "\"%ff=x\""),
             ("tag=a&name=caf%e9", "\"name=caf%e9\""),
-            ("name=a&tags=role=web", "unknown parameter \"tags\"; there are name, tag"),
+            ("name=a&tags=role=web", "unknown parameter \"tags\"; valid parameters: name, tag"),
             ("%0d%0aA:b", "unknown parameter \"\\r\\nA:b\""),
         ] {
             let refusal = parameters(query).unwrap_err();

@@ -94,7 +94,7 @@ pub(crate) const OWN: [(&str, &str); 4] = [
     ("swim_rpc_clients_total", "RPC clients accepted."),
     ("swim_rpc_commands_total", "Requests from RPC clients."),
     ("swim_metric_lines_dropped_total", "Lines for statsd or statsite that were dropped because a queue was full."),
-    ("swim_handler_seconds", "Runs of event handlers, by event type."),
+    ("swim_handler_seconds", "Runs of event handlers, by the handler's event filter."),
 ];
 
 #[cfg(test)]
