@@ -52,6 +52,7 @@ mod log;
 mod man;
 #[cfg(unix)]
 mod metrics;
+mod mismatched_seeds;
 #[cfg(target_os = "linux")]
 mod moving;
 #[cfg(unix)]
