@@ -261,7 +261,7 @@ mod tests {
         for (text, expected) in [
             (r#"{"role": "web"}"#, "not a values file"),
             (r#"["a key"]"#, "not a values file"),
-            (r#"{"swim_values": 2, "values": []}"#, "it has version 2"),
+            (r#"{"swim_values": 2, "values": []}"#, "the file has version 2"),
             (r#"{"swim_values": 1, "val"#, "EOF while parsing"),
             (r#"{"swim_values": 1, "values": {"k": {"base64": "!"}}}"#, "value \"k\": "),
             (r#"{"swim_values": 1, "values": {"k": {"base64": "", "expires": "soon"}}}"#, "value \"k\": "),

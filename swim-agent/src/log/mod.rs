@@ -441,7 +441,7 @@ mod tests {
         assert_eq!(said("lines_held_back", &report), "left out: 7 lines (member_silent)", "nothing is known yet");
         let silent = said("member_silent", &[("member", "b")]);
         assert_eq!(silent, "b does not answer, asking others to ping it");
-        assert_eq!(said("member_well", &[("member", "c")]), "c answers well again");
+        assert_eq!(said("member_well", &[("member", "c")]), "c answers normally again");
         assert_eq!(said("lines_held_back", &report), format!("{silent} (left out: 7 like this)"));
     }
 

@@ -5,7 +5,7 @@ use crate::support::{Agent, at_once};
 const KEY: &str = "-encrypt=HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8=";
 const OTHER_KEY: &str = "-encrypt=T9jncgl9mbLus+baTTa7q7nPSUrXwbDi2dhbtqir37s=";
 
-/// With an interval of one second that doubles, the last of these attempts comes well after the five seconds at which
+/// With an interval of one second and its backoff, the last of these attempts comes after the five seconds at which
 /// an agent warns of silent seeds.
 const ATTEMPTS: usize = 5;
 
