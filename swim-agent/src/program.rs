@@ -15,8 +15,8 @@ pub(crate) struct Conventions {
     pub(crate) uses_keys_unchecked: bool,
     /// The default of `event -coalesce`.
     pub(crate) coalesces_events: bool,
-    /// Whether `query -tag` also selects members where only a part of the tag matches.
-    pub(crate) matches_parts_of_tags: bool,
+    /// Whether `query -tag`, and `a|b` in a filter of `members`, also select members where only a part matches.
+    pub(crate) filters_match_parts: bool,
     /// Whether a reload replaces all tags, including those that were set over RPC.
     pub(crate) reload_replaces_tags: bool,
     /// Whether the errors for an unusable keyring and an invalid filter have Serf's words, which omit the cause.
@@ -30,7 +30,7 @@ impl Conventions {
         tolerates_ignored_settings: false,
         uses_keys_unchecked: false,
         coalesces_events: false,
-        matches_parts_of_tags: false,
+        filters_match_parts: false,
         reload_replaces_tags: false,
         has_terse_errors: false,
     };
@@ -41,7 +41,7 @@ impl Conventions {
         tolerates_ignored_settings: true,
         uses_keys_unchecked: true,
         coalesces_events: true,
-        matches_parts_of_tags: true,
+        filters_match_parts: true,
         reload_replaces_tags: true,
         has_terse_errors: true,
     };

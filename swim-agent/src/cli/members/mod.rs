@@ -18,7 +18,9 @@ use crate::config::flags::{Flag, Kind, Parsed};
 use crate::config::parse_tag;
 use crate::member_row::{Protocol, Row};
 use crate::printable::printable;
+use crate::program::Conventions;
 use crate::rpc::client::Watched;
+use crate::rpc::filter::grouped;
 use crate::rpc::messages::Member;
 
 pub(crate) const COMMAND: Command = Command {
@@ -29,8 +31,8 @@ pub(crate) const COMMAND: Command = Command {
 Lists the members that the agent knows, including members that have left or
 failed within the last day.
 
-A regular expression must match the whole value. As in Serf, a|b means
-^a|b$, so write (a|b) instead.
+A regular expression must match the whole value. If the program is named
+serf, a|b means ^a|b$, as in Serf.
 
 Example:  members -watch -tag role=web",
     flags: &[
@@ -85,8 +87,10 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         tags.insert("role".into(), role.to_owned());
     }
 
-    let status = parsed.text("status").unwrap_or_default();
-    let name = parsed.text("name").unwrap_or_default();
+    let sent = |text: &str| if Conventions::current().filters_match_parts { text.to_owned() } else { grouped(text) };
+    tags.values_mut().for_each(|text| *text = sent(text));
+    let status = &sent(parsed.text("status").unwrap_or_default());
+    let name = &sent(parsed.text("name").unwrap_or_default());
     if parsed.is_on("watch") {
         return watch::watch(parsed, |client| client.members_filtered(&tags, status, name));
     }

@@ -20,6 +20,7 @@ use crate::config::parse_tag;
 use crate::io_text::io_text;
 use crate::platform::{Signals, reader_is_gone};
 use crate::printable::printable_lines;
+use crate::rpc::filter::grouped;
 use crate::rpc::messages::requests::WatchMembers;
 
 const fn filter(name: &'static str, hint: &'static str, help: &'static str) -> Flag {
@@ -71,7 +72,8 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
 
     let mut tags = parsed.all("tag").map(parse_tag).collect::<Result<BTreeMap<_, _>, _>>().map_err(Failure::Message)?;
     tags.extend(parsed.text("role").filter(|role| !role.is_empty()).map(|role| ("role".to_owned(), role.to_owned())));
-    let text = |flag| parsed.text(flag).unwrap_or_default().to_owned();
+    tags.values_mut().for_each(|text| *text = grouped(text));
+    let text = |flag| grouped(parsed.text(flag).unwrap_or_default());
     let value = parsed.text("value").map(str::to_owned);
     if value.is_some() && format == Format::Lines {
         return Err(Failure::Usage("-value needs -format=json."));
