@@ -44,7 +44,6 @@ mod why;
 mod wire;
 
 use std::borrow::Cow;
-use std::ffi::OsString;
 use std::io::{IsTerminal, Write, stderr};
 use std::process::ExitCode;
 
@@ -125,13 +124,14 @@ const COMMANDS: &[&Command] = &[
 
 /// Runs the program with the arguments of the process.
 pub fn main() -> ExitCode {
-    let arguments: Result<Vec<_>, _> = std::env::args_os().skip(1).map(OsString::into_string).collect();
+    let numbered = std::env::args_os().enumerate().skip(1);
+    let arguments: Result<Vec<_>, _> = numbered.map(|(number, it)| it.into_string().map_err(|_| number)).collect();
     match arguments {
         Ok(arguments) => output::checked(dispatch(&program::name(), &arguments)),
         // Refuse arguments that are not UTF-8. A lossy conversion would silently change the payload of an event or a
-        // query.
-        Err(argument) => {
-            complain(&format!("{argument:?} is not UTF-8. Encode such arguments, for example as base64"));
+        // query. The argument may contain a key, so it is not quoted.
+        Err(number) => {
+            complain(&format!("Argument {number} is not valid UTF-8. Encode binary data, for example as base64"));
             ExitCode::FAILURE
         }
     }

@@ -2,9 +2,14 @@
 
 use core::time::Duration;
 
+use crate::config::secret::{NOT_SHOWN, looks_secret};
+
 /// Reads `text` as Go's `time.ParseDuration` does, with its error texts. Negative durations become zero, because no
 /// setting has a use for them.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
+    if looks_secret(text) {
+        return Err(format!("time: invalid duration {NOT_SHOWN}"));
+    }
     let invalid = || format!("time: invalid duration {text:?}");
     let (negative, mut rest) = match text.as_bytes().first() {
         Some(b'-') => (true, &text[1..]),

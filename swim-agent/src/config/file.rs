@@ -9,6 +9,7 @@ use zeroize::{Zeroize, Zeroizing};
 
 use crate::config::duration::parse_duration;
 use crate::config::oddity::{Oddity, RepeatedKeys, names_secret};
+use crate::config::secret::{KEY_LEN_MIN, NOT_SHOWN, quotable_name};
 use crate::config::table::{Field, SETTINGS, Setting};
 use crate::config::{Settings, json};
 use crate::io_text::io_text;
@@ -64,8 +65,6 @@ const FILES_MAX: usize = 4096;
 /// Maximum number of faults that an error lists, and of characters in each.
 const FAULTS_MAX: usize = 20;
 const FAULT_LEN_MAX: usize = 200;
-/// The length of the shortest encryption key in base64, without padding. Errors quote only shorter values.
-const KEY_LEN_MIN: usize = 22;
 
 /// Decodes the contents of the file at `path`.
 pub(crate) fn decode(bytes: &[u8], path: &Path) -> Result<Settings, String> {
@@ -149,7 +148,7 @@ fn apply_all(
             Some(known) => apply(&format!("{group}.{known}"), value, settings, faults)?,
             None => {
                 let near = nearest(&lower, group).map(|near| format!(" (did you mean '{near}'?)")).unwrap_or_default();
-                faults.push(format!("'{group}' has invalid keys: {name}{near}"));
+                faults.push(format!("'{group}' has invalid keys: {}{near}", quotable_name(name)));
             }
         }
     }
@@ -213,8 +212,8 @@ fn text_or_null(value: &Value) -> Option<&str> {
 
 fn wrong_type(name: &str, expected: &str, value: &Value) -> String {
     let text = Zeroizing::new(value.as_str().map_or_else(|| value.to_string(), str::to_owned));
-    let shown =
-        if is_secret(name) || text.len() >= KEY_LEN_MIN { "(not shown)".to_owned() } else { format!("'{}'", *text) };
+    let may_be_secret = is_secret(name) || text.len() >= KEY_LEN_MIN || names_secret(&text);
+    let shown = if may_be_secret { NOT_SHOWN.to_owned() } else { format!("'{}'", *text) };
     format!("'{name}' expected type '{expected}', got unconvertible type '{}', value: {shown}", go_type(value))
 }
 

@@ -7,6 +7,7 @@
 use core::time::Duration;
 
 use crate::config::duration::parse_duration;
+use crate::config::secret::{NOT_SHOWN, looks_secret, quotable_name};
 
 /// A flag of one command.
 pub(crate) struct Flag {
@@ -55,19 +56,19 @@ impl Parsed {
                 break;
             }
             if name.starts_with(['-', '=']) {
-                return Err(FlagError::Syntax(argument.clone()));
+                return Err(FlagError::Syntax(quotable_name(argument)));
             }
             let (name, value) = match name.split_once('=') {
                 Some((name, value)) => (name, Some(value.to_owned())),
                 None => (name, None),
             };
             let Some(flag) = flags.iter().find(|flag| flag.name == name) else {
-                return Err(FlagError::Unknown(name.to_owned()));
+                return Err(FlagError::Unknown(quotable_name(name)));
             };
             let value = match (flag.kind, value) {
                 (Kind::Bool, None) => "true".to_owned(),
                 (Kind::Text | Kind::Int | Kind::Duration, None) => {
-                    arguments.next().ok_or(FlagError::NoValue(flag.name))?.clone()
+                    arguments.next().filter(|next| !is_secret_flag(next)).ok_or(FlagError::NoValue(flag.name))?.clone()
                 }
                 (_, Some(value)) => value,
             };
@@ -78,6 +79,7 @@ impl Parsed {
                 Kind::Text => true,
             };
             if !valid {
+                let value = if looks_secret(&value) { NOT_SHOWN.to_owned() } else { value };
                 return Err(match flag.kind {
                     Kind::Bool => FlagError::Boolean { name: flag.name, value },
                     Kind::Int | Kind::Text | Kind::Duration => FlagError::Value { name: flag.name, value },
@@ -130,6 +132,13 @@ impl Parsed {
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&'static str, &str)> {
         self.given.iter().map(|(name, value)| (*name, value.as_str()))
     }
+}
+
+/// Whether an argument is a flag that takes a key or a token. In `-node $UNSET -encrypt=KEY`, Go takes that flag as the
+/// value of `-node`, which would publish the key and turn encryption off.
+fn is_secret_flag(argument: &str) -> bool {
+    let name = argument.strip_prefix('-').and_then(|flag| flag.trim_start_matches('-').split('=').next());
+    matches!(name, Some("encrypt" | "rpc-auth" | "install" | "use" | "remove"))
 }
 
 pub(crate) fn bool_value(text: &str) -> Option<bool> {
@@ -239,7 +248,7 @@ mod tests {
             (&["-bogus"],     "flag provided but not defined: -bogus"),
             (&["--bogus=1"],  "flag provided but not defined: -bogus"),
             (&["---x"],       "bad flag syntax: ---x"),
-            (&["-=x"],        "bad flag syntax: -=x"),
+            (&["-=x"],        "bad flag syntax: -=..."),
             (&["-text"],      "flag needs an argument: -text"),
             (&["-on=zz"],     "invalid boolean value \"zz\" for -on: parse error"),
             (&["-on=2"],      "invalid boolean value \"2\" for -on: parse error"),

@@ -43,14 +43,8 @@ pub(crate) fn decode(text: &str) -> Result<Zeroizing<Vec<u8>>, String> {
 
 /// Reads a file that has nothing but a key. The error text is ready to print, and shows nothing of the content.
 pub(crate) fn read(path: &str) -> Result<Key, String> {
-    let bytes = whole_file::read_or_pipe(Path::new(path)).map(Zeroizing::new).map_err(|error| {
-        // A path such as /run/secrets/gossipclusterkeys01 is valid base64 too, but has no padding.
-        if path.ends_with('=') && parse(path.as_bytes()).is_ok() {
-            "-encrypt-file takes the path of a file, and not the key".to_owned()
-        } else {
-            format!("Error reading the key from {path}: {}", io_text(&error))
-        }
-    })?;
+    let bytes = whole_file::read_or_pipe(Path::new(path)).map(Zeroizing::new);
+    let bytes = bytes.map_err(|error| format!("Error reading the key from {path}: {}", io_text(&error)))?;
     parse(&bytes).map_err(|fault| format!("Invalid encryption key in {path}: {fault}"))
 }
 

@@ -4,7 +4,7 @@
 //! override earlier ones. A single value overrides the earlier one only if it is set (see `table`). Tags are
 //! merged by key. Lists are appended (Serf: `config.go`, MergeConfig). `file` reads settings from files, `json` decodes
 //! the text of JSON files, `duration` and `key` read durations and encryption keys as Go does, `address` resolves
-//! addresses, `oddity` finds settings without effect, and `secret` keeps keys out of debug output.
+//! addresses, `oddity` finds settings without effect, and `secret` keeps keys out of all output.
 
 pub(crate) mod address;
 pub(crate) mod duration;
@@ -19,8 +19,9 @@ pub(crate) mod tls;
 
 use std::path::PathBuf;
 
+use crate::config::secret::looks_secret;
 pub(crate) use crate::config::table::Settings;
-use crate::config::table::{Field, SETTINGS};
+use crate::config::table::{Field, Meaning, SETTINGS};
 
 impl Settings {
     /// Overrides these settings with those that are set in `later`.
@@ -42,6 +43,23 @@ impl Settings {
         }
         self.oddities.append(&mut later.oddities);
     }
+
+    /// Fails if a key was given to another setting, whose errors and log lines would quote it.
+    fn check_misplaced_secrets(&mut self) -> Result<(), String> {
+        // Users choose these names freely, so a name may be random base64.
+        let is_name = |key: &str| matches!(key, "node_name" | "label" | "role" | "zone" | "discover");
+        for setting in SETTINGS.iter().filter(|setting| !is_name(setting.key)) {
+            let field = (setting.field)(self);
+            if matches!(&field, Field::Text(text) if looks_secret(text))
+                || matches!(&field, Field::Texts(texts) if texts.iter().any(|text| looks_secret(text)))
+            {
+                let name = setting.flag.map_or_else(|| setting.key.to_owned(), |flag| format!("-{flag}"));
+                let is_path = matches!(setting.meaning, Some(Meaning::Read | Meaning::Written(_)));
+                return Err(format!("{name} {}", if is_path { TAKES_PATH } else { TAKES_NO_KEY }));
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Merges defaults, the files and directories in `sources`, and `flags`, in this order. The error text is ready to
@@ -49,11 +67,18 @@ impl Settings {
 pub(crate) fn load(defaults: Settings, sources: &[PathBuf], flags: &Settings) -> Result<Settings, String> {
     let mut settings = defaults;
     for source in sources {
+        if source.to_str().is_some_and(looks_secret) {
+            return Err(format!("-config-file {TAKES_PATH}"));
+        }
         settings.merge(file::read(source)?);
     }
     settings.merge(flags.clone());
+    settings.check_misplaced_secrets()?;
     Ok(settings)
 }
+
+const TAKES_PATH: &str = "takes the path of a file, and not the key or the file's contents";
+const TAKES_NO_KEY: &str = "does not take a key, JSON or PEM text";
 
 /// Splits `key=value` at the first `=`. The value may contain more equals signs. The key may not be empty.
 pub(crate) fn parse_tag(text: &str) -> Result<(String, String), String> {
