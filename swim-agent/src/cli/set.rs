@@ -19,8 +19,8 @@ pub(crate) const COMMAND: Command = Command {
 Publishes a value that all members can read with the 'get' command,
 replacing any earlier value for the key. Values are for data that is too
 long for tags: up to 48 KiB each, and 64 KiB in total. They are lost when
-the agent stops, unless it runs with -values-file. Values require the native
-protocol.
+the agent stops, unless it runs with -snapshot or -values-file. Values
+require the native protocol.
 
 A value that begins with '@' is read from the file of that name. To begin a
 value with a literal '@', write '@@'.
@@ -31,7 +31,7 @@ Examples:  set shards 1-9
            set -delete shards",
     flags: &[
         Flag { name: "delete", kind: Kind::Bool, hint: "", help: "Remove the key's value." },
-        Flag { name: "for", kind: Kind::Text, hint: "=10m", help: "Remove the value after this time." },
+        Flag { name: "for", kind: Kind::Text, hint: "=time", help: "Remove the value after this time, such as 10m." },
         FORMAT,
         RPC_ADDR,
         RPC_AUTH,

@@ -136,6 +136,17 @@ mod tests {
         assert_eq!(settings, expected);
     }
 
+    /// Readers take a number after a flag in the help for its default.
+    #[test]
+    fn numbers_in_the_help_are_the_defaults() {
+        let mut defaults = Settings::defaults();
+        for setting in SETTINGS {
+            let Some(flag) = table::FLAGS.iter().find(|flag| setting.flag == Some(flag.name)) else { continue };
+            let Ok(number) = flag.hint.trim_start_matches('=').parse::<u64>() else { continue };
+            assert!(matches!((setting.field)(&mut defaults), Field::Number(it) if *it == number), "{}", flag.name);
+        }
+    }
+
     #[test]
     fn tags() {
         assert_eq!(parse_tag("a=b=c"), Ok(("a".into(), "b=c".into())));

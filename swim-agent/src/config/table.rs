@@ -128,10 +128,10 @@ settings! {
         "File that contains only the key, as an alternative to -encrypt.";
     encrypt_verify_incoming: OnFlag, flag "encrypt-verify-incoming" ""
         "If false, also accept unencrypted packets. Set it to false while you\n\
-         turn on encryption in a running cluster.";
+         turn on encryption in a running cluster. Default: true.";
     /// If it is false, `-encrypt-verify-incoming` must also be false.
     encrypt_verify_outgoing: OnFlag, flag "encrypt-verify-outgoing" ""
-        "If false, send unencrypted packets. Set it to false until all members\nhave the key.";
+        "If false, send unencrypted packets. Set it to false until all members\nhave the key. Default: true.";
     event_handlers: Texts, flag "event-handler" "=command"
         "Command to run on events. Write filter=command to select events:\n\
          member-join, member-leave, member-failed, member-update, member-reap,\n\
@@ -139,11 +139,12 @@ settings! {
          missed. May be given several times.";
     handlers_at_once: Number = 1_u64, flag "handlers-at-once" "=1"
         "Number of event handlers that may run at the same time.";
-    handler_queue: Number, flag "handler-queue" "=1000"
+    handler_queue: Number, flag "handler-queue" "=n"
         "Number of user events and queries that may wait for one handler. Any\n\
          more are dropped. Default: as many as fit into 32 MiB.";
     handler_skip_busy: Flag, flag "handler-skip-busy" "" "Drop a user event or query if its handler is still running.";
-    handler_timeout: Duration, flag "handler-timeout" "=1m" "Time after which a handler is killed. Default: no limit.";
+    handler_timeout: Duration, flag "handler-timeout" "=time"
+        "Time after which a handler is killed, such as 1m. Default: no limit.";
     /// If the list contains the agent's own address, or only another cluster answers, the agent starts alone and keeps
     /// trying.
     start_join: Texts, flag "join" "=addr"
@@ -164,16 +165,16 @@ settings! {
     /// The default is the host name.
     node_name: Text, flag "node" "=hostname" "Name of this member, which must be unique in the cluster.";
     heal_interval: Interval, flag "heal-interval" "=30s"
-        "Time between attempts to heal a partition. 0 disables the attempts.";
+        "Initial time between attempts to heal a partition. It doubles up to 8m.\n0 disables the attempts.";
     profile: Text = "lan", is OneOf(&["lan", "wan", "local"]), flag "profile" "=lan"
         "Preset for timeouts and intervals: lan, wan or local.";
     protocol: Number = 5_u64, flag "protocol" "=5" "Version of Serf's protocol to use, from 2 to 5.";
     retry_join: Texts, flag "retry-join" "=addr"
         "Member to join, retrying until the join succeeds. May be given several\ntimes.";
     /// The minimum is 1s.
-    retry_interval: Duration, flag "retry-interval" "=30s"
-        "Time between -retry-join attempts. If neither this flag nor -retry-max\n\
-         is set, the pause doubles from 0.1s to 5s (30s with -seeds-command).";
+    retry_interval: Duration, flag "retry-interval" "=time"
+        "Time between -retry-join attempts. By default, the pause doubles from\n\
+         0.1s to 5s (to 30s with -seeds-command). With -retry-max, it is 30s.";
     retry_max_attempts: Number, flag "retry-max" "=0"
         "Maximum number of retries after the first attempt. 0 means no limit.";
     record_path: Text, is Written(&[".1", ".old", ".old.1"]), flag "record" "=path"
@@ -184,7 +185,7 @@ settings! {
     disable_compression: Not, key "enable_compression", flag "disable-compression" "" "Turn off compression.";
     broadcast_timeout: Duration = Some(Duration::from_secs(5)), flag "broadcast-timeout" "=5s"
         "Maximum time that a leave or a similar command waits for its message to\nspread.";
-    role: Text, flag "role" "=foo" "Deprecated: sets the 'role' tag.";
+    role: Text, flag "role" "=name" "Deprecated: sets the 'role' tag.";
     rpc_addr: Text = "127.0.0.1:7373", is Socket, flag "rpc-addr" "=127.0.0.1:7373"
         "Address to listen on for RPC, which the other commands use. Write\n\
          unix:/path for a socket that only this user can connect to.";
@@ -203,11 +204,10 @@ settings! {
         "Stage of adding a label to a running cluster: accept, then send, then\nonly.";
     /// The syslog tag is `serf`. If no log daemon is listening, the agent does not start.
     enable_syslog: Flag, flag "syslog" "" "Also send the log to syslog.";
-    /// The default depends on the profile.
     stall_tolerance: Duration, flag "stall-tolerance" "=3s"
-        "How long a member may pause without being declared failed. Failures are\n\
+        "How long a member may pause without being marked as failed. Failures are\n\
          reported about a second after this time. With Serf's protocol, this is\n\
-         the minimum length of a suspicion.";
+         the minimum length of a suspicion. The default depends on -profile.";
     /// Without this file, a restart restores the configured tags. Cannot be combined with configured tags.
     tags_file: Text, is Written(&[".new"]), flag "tags-file" "=path"
         "File in which to save tags that are set while the agent runs.";
@@ -234,10 +234,10 @@ settings! {
          udp-only uses no TCP, and must be set on all members or on none.";
     values_file: Text, is Written(&[".new"]), flag "values-file" "=path"
         "File in which to save the values published with the 'set' command, so\nthat they survive a restart. Default: the -snapshot path plus .values.";
-    /// The name is no secret, so everyone who reaches the port can then read the members and their tags.
+    /// The name is not a secret, so anyone who can reach the port can then read the members and their tags.
     web_hosts: Texts, flag "web-host" "=name"
-        "Host name or IP address in the URLs under which -metrics-addr\n\
-         serves the web UI and the members. May be given several times.";
+        "Host name or IP address that URLs may use to reach the web UI and the\n\
+         member list on -metrics-addr. May be given several times.";
     wire: Text = "auto", is OneOf(&["auto", "native", "serf"]), flag "wire" "=auto"
         "Protocol to use: auto, native or serf. auto adopts the protocol of the\n\
          first member that the agent meets, which may be a Serf agent. serf\n\
@@ -246,7 +246,7 @@ settings! {
         "Region or availability zone of this member. A broadcast enters each zone\nonly once.";
 
     /// Networks to which member addresses must belong, such as `["10.0.0.0/8"]`. Without a key or TLS, the agent
-    /// uses and hears public addresses only within these networks.
+    /// uses and accepts public addresses only within these networks.
     allowed_networks: Texts;
     /// Maximum length of a datagram in bytes, from 512 to 65507. It must not exceed the path's MTU minus 28 bytes, or
     /// minus 48 bytes with IPv6.
