@@ -174,7 +174,7 @@ settings! {
     /// The minimum is 1s.
     retry_interval: Duration, flag "retry-interval" "=time"
         "Time between -retry-join attempts. By default, the pause doubles from\n\
-         0.1s to 5s (to 30s with -seeds-command). With -retry-max, it is 30s.";
+         0.1s to 5s (1s to 30s with -seeds-command). With -retry-max, it is 30s.";
     retry_max_attempts: Number, flag "retry-max" "=0"
         "Maximum number of retries after the first attempt. 0 means no limit.";
     record_path: Text, is Written(&[".1", ".old", ".old.1"]), flag "record" "=path"
