@@ -136,7 +136,7 @@ pub(super) fn warn_of_unstored_keys(client: &mut Client<Box<dyn Stream>>) {
     let names = client.unstored_keys().unwrap_or_default();
     if !names.is_empty() {
         warn(&format!(
-            "These members do not store their keys, so a restart after a change of the key locks them out: {}. \
+            "These members do not store their keys, so a restart after a key change locks them out: {}. \
              Give each of them a -keyring-file with the keys that are in use.",
             listed(&names)
         ));
@@ -195,7 +195,7 @@ fn failure(reply: &KeyReply, what: &str, error: &str) -> Failure {
 }
 
 const TOO_MANY_KEYS: &str =
-    "the keys do not fit into one answer. Remove unused keys; a member's keyring file lists all";
+    "the keys do not fit into one answer. Remove unused keys, which you can find in a member's keyring file";
 
 #[cfg(test)]
 mod tests {

@@ -64,7 +64,7 @@ fn ask(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let (code, text) = match (lead.token, &leader) {
         (Some(token), _) => (0, token.to_string()),
         (None, Some(name)) => (2, shown(name).to_string()),
-        (None, None) => (3, format!("Nobody leads: {}", shown(reason.as_deref().unwrap_or_default()))),
+        (None, None) => (3, format!("No leader: {}", shown(reason.as_deref().unwrap_or_default()))),
     };
 
     let voter = |it: &Voter| json!({ "name": it.name, "alive": it.alive, "size": NonZeroU64::new(it.size) });

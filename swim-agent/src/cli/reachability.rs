@@ -211,7 +211,8 @@ fn describe(paths: &Paths) -> String {
     for findings in paths.findings.chunk_by(|a, b| a.fault == b.fault) {
         let fault = &*findings[0].fault;
         let known = FAULTS.iter().find(|(known, ..)| *known == fault);
-        let (_, symptom, remedy) = known.copied().unwrap_or(("", "The path has a fault to:", "See the agent's log."));
+        let (_, symptom, remedy) =
+            known.copied().unwrap_or(("", "There is a network problem on the path to:", "See the agent's log."));
         text += &format!("\n\n{}\n", symptom.replace("{advertise}", &shown(&paths.advertise)));
         for Finding { name, address, datagram_len, .. } in findings {
             let len = if fault == NARROW { format!(": {datagram_len} bytes pass") } else { String::new() };
@@ -232,37 +233,45 @@ const GRACE: Duration = Duration::from_millis(100);
 const FAULTS: &[(&str, &str, &str)] = &[
     (
         ADDRESS_UNUSABLE,
-        "The host has lost this agent's address, or does not reach the seeds from it:",
+        "The host has lost this agent's address, or cannot reach the seeds from that address:",
         "Check -advertise, -bind and -iface. The agent's log has the details.",
     ),
     (
         ADVERTISE_UNREACHABLE,
-        "These members hear this agent, but cannot reach it at {advertise}:",
+        "These members receive packets from this agent, but cannot reach it at {advertise}:",
         "Set -advertise to an address that they can reach, or let UDP to that address through the firewall.",
     ),
-    (BLOCKED, "UDP does not pass, but TCP does, to:", "Open the port for UDP in both directions."),
+    (BLOCKED, "These members are reachable over TCP, but not over UDP:", "Open the port for UDP in both directions."),
     (
         CUT,
-        "Nothing passes to:",
+        "These members are unreachable:",
         "If they are running, check the routes and firewalls between the hosts, and their -advertise.",
     ),
-    (NARROW, "Long datagrams do not pass to:", "Set datagram_len_max to that length (at least 512), or raise the MTU."),
+    (
+        NARROW,
+        "Long datagrams do not reach these members:",
+        "Set datagram_len_max to that length (at least 512), or raise the MTU.",
+    ),
     (
         NO_TUNNELS,
-        "UDP does not pass to these members, whose protocol cannot do without it:",
+        "These members are not reachable over UDP, and cannot fall back to TCP:",
         "Upgrade them, or open the port for UDP in both directions and use -transport=udp.",
     ),
-    (WITHOUT_STREAMS, "TCP does not pass, but UDP does, to:", "Open the port for TCP in both directions."),
+    (
+        WITHOUT_STREAMS,
+        "These members are reachable over UDP, but not over TCP:",
+        "Open the port for TCP in both directions.",
+    ),
 ];
 
-const DUPLICATE: &str = "Two agents may run under one name: compare `members` on several hosts.";
+const DUPLICATE: &str = "Two agents may be using the same name. Compare `members` on several hosts.";
 const MORE: &str = "These members answer, but are not listed as alive: the failure detector is wrong about them.";
 const LESS: &str = "They may have failed a moment ago, or packets to or from them are lost.";
 const TIPS: &str = "\
 Troubleshooting tips:
 * TCP must pass between all members on the port of -bind, and UDP unless they use TLS or -transport=tcp.
 * Each member must be reachable at the address it advertises; see -advertise.
-* `members` on the hosts in question shows whether they see the others.
+* `members` on the affected hosts shows whether they see the others.
 * `info` shows the health score of an agent: above 0, its host is slow or loses packets.
 * The agents' logs say who could not be reached; `monitor -log-level=debug` shows more.";
 const WITHOUT_TCP: &str = "\n* This cluster uses -transport=udp-only, so only UDP has to pass.";
@@ -285,12 +294,12 @@ mod tests {
         paths.findings = vec![finding("b", NARROW), finding("c", NARROW), finding("d", "unheard_of")];
         let expected = "
 
-Long datagrams do not pass to:
+Long datagrams do not reach these members:
 \tb (10.0.0.2:7946): 1172 bytes pass
 \tc (10.0.0.2:7946): 1172 bytes pass
 Set datagram_len_max to that length (at least 512), or raise the MTU.
 
-The path has a fault to:
+There is a network problem on the path to:
 \td (10.0.0.2:7946)
 See the agent's log.
 

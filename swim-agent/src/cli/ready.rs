@@ -64,7 +64,8 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         };
         while let Err(error) = ask() {
             let is_final = matches!(error, ClientError::Refused(_));
-            if sender.send(Some(format!("the agent cannot be asked: {error}"))).is_err() || is_final {
+            let action = if matches!(error, ClientError::Dial(_)) { "connect to" } else { "query" };
+            if sender.send(Some(format!("cannot {action} the agent: {error}"))).is_err() || is_final {
                 break;
             }
             thread::sleep(PAUSE);

@@ -22,7 +22,7 @@ around the latest failures. It contains names, addresses and tags, but no
 payloads or keys.
 
 'swim-sim replay' shows a journal as a timeline. To learn why a member was
-declared failed, use the 'why' command.
+marked as failed, use the 'why' command.
 
 Example:  record web-1.journal",
     flags: &[FORMAT, RPC_ADDR, RPC_AUTH],

@@ -46,12 +46,12 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         (false, [key, value]) => (key, Some(content(value)?)),
         (true, [key]) => (key, None),
         (false, _) => return Err(Failure::Usage("A key and a value must be specified.")),
-        (true, _) => return Err(Failure::Usage("Only a key must be specified.")),
+        (true, _) => return Err(Failure::Usage("With -delete, specify a key and no value.")),
     };
     if let Some(value) = value.as_ref().filter(|value| value.len() > VALUE_LEN_MAX) {
         let len = value.len();
         return Err(Failure::Message(format!(
-            "Error setting value: it has {len} bytes, at most {VALUE_LEN_MAX} are allowed"
+            "Error setting value: it is {len} bytes long, but at most {VALUE_LEN_MAX} are allowed"
         )));
     }
 
@@ -83,7 +83,7 @@ fn content(argument: &str) -> Result<Vec<u8>, Failure> {
 /// which are read as zero.
 fn lifetime_of(text: &str) -> Result<Duration, Failure> {
     let lifetime = parse_duration(text).map_err(Failure::Message)?;
-    if lifetime.is_zero() { Err(Failure::Usage("The time must be above zero.")) } else { Ok(lifetime) }
+    if lifetime.is_zero() { Err(Failure::Usage("The time in -for must be greater than zero.")) } else { Ok(lifetime) }
 }
 
 #[cfg(test)]

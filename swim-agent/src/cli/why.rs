@@ -25,7 +25,7 @@ use crate::rpc::messages::replies::{Collection, MemberJournal};
 
 pub(crate) const COMMAND: Command = Command {
     name: "why",
-    synopsis: "Explains why a member was declared failed",
+    synopsis: "Explains why a member was marked as failed",
     usage: "[options] [name]",
     about: "\
 Explains a member's latest failure, using the journals of that member, its
@@ -102,7 +102,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     }
     if failures.is_empty() {
         lines.push(format!(
-            "The journals have no failure of {}",
+            "The journals contain no failure of {}",
             if name.is_empty() { "any member".into() } else { shown(name) }
         ));
     }

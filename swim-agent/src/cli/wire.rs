@@ -33,7 +33,9 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let changes = match parsed.rest.as_slice() {
         [] => false,
         [wire] if wire == "native" => true,
-        _ => return Err(Failure::Usage("A running cluster can change only to the wire format native.")),
+        _ => {
+            return Err(Failure::Usage("A running cluster can switch only to the native protocol: use 'wire native'."));
+        }
     };
     let json = wants_json(parsed)?;
     let mut client = connect(parsed)?;
@@ -41,10 +43,10 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         client.wire(changes).map_err(|error| Failure::Message(format!("Error asking the members: {error}")))?;
     let mut text = format!("Wire format: {}", shown(&wire));
     if !obstacles.is_empty() {
-        text += "\nThese members stand in the way of the native one:";
+        text += "\nThese members prevent a switch to the native protocol:";
         text.extend(obstacles.iter().map(|(member, reason)| format!("\n  {}: {}", shown(member), shown(reason))));
     } else if wire == "serf" {
-        text += "\nAll members can change to the native one";
+        text += "\nAll members can switch to the native protocol";
     }
     report(json, &serde_json::json!({ "wire": wire, "obstacles": obstacles }), &text)?;
     warn_of_unstored_keys(&mut client);

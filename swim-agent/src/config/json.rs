@@ -29,15 +29,17 @@ pub(crate) fn mistake(text: &str, error: &serde_json::Error) -> Option<String> {
     let mistake = match rest.chars().next()? {
         '/' | '#' => "JSON has no comments",
         '}' | ']' if before.trim_end().ends_with(',') => "there is a comma after the last item",
-        '\'' | '“' | '”' | '„' | '‘' | '’' | '«' | '»' | '＂' => "texts need straight double quotes (\")",
-        '`' => "the lines with ``` are not part of the file",
+        '\'' | '“' | '”' | '„' | '‘' | '’' | '«' | '»' | '＂' => {
+            "strings need straight double quotes (\")"
+        }
+        '`' => "remove the lines with ```",
         '\0' => ZEROS,
         _ if ["True", "TRUE", "False", "FALSE", "None", "Null", "NULL"].iter().any(|word| rest.starts_with(word)) => {
             "JSON has only true, false and null, in lower case"
         }
         _ if rest.starts_with("NaN") || rest.starts_with("Infinity") => "JSON has only finite numbers",
         c if !c.is_ascii() && (c.is_whitespace() || !c.is_alphanumeric()) => {
-            return Some(format!("the character U+{:04X} has no place there", u32::from(c)));
+            return Some(format!("the character U+{:04X} is not allowed there", u32::from(c)));
         }
         _ => return None,
     };
@@ -52,7 +54,7 @@ pub(crate) fn mistake_in_object(text: &str, error: &serde_json::Error) -> Option
 
 const NO_OBJECT: &str = r#"the file must be a JSON object, as in {"name": "value"}, and not YAML, TOML or HCL"#;
 /// UTF-16 without a byte order mark and UTF-32 decode without an error, but with zeros between the characters.
-pub(crate) const ZEROS: &str = "the file contains zeros: it is damaged, or must be saved as UTF-8";
+pub(crate) const ZEROS: &str = "the file contains zero bytes: it is damaged, or must be saved as UTF-8";
 
 #[cfg(test)]
 mod tests {
@@ -79,15 +81,15 @@ mod tests {
             ("{\"a\": 1 # b\n}",            Some("JSON has no comments")),
             ("{\"a\": [1, 2,]}",            Some("there is a comma after the last item")),
             ("{\"a\": 1,\r\n}",             Some("there is a comma after the last item")),
-            ("{'a': 1}",                    Some("texts need straight double quotes (\")")),
-            ("{\n  “a”: 1}",                Some("texts need straight double quotes (\")")),
-            ("```json\n{}\n```",            Some("the lines with ``` are not part of the file")),
+            ("{'a': 1}",                    Some("strings need straight double quotes (\")")),
+            ("{\n  “a”: 1}",                Some("strings need straight double quotes (\")")),
+            ("```json\n{}\n```",            Some("remove the lines with ```")),
             ("{\"a\": True}",               Some("JSON has only true, false and null, in lower case")),
             ("{\"a\": NaN}",                Some("JSON has only finite numbers")),
             ("{Name: 1}",                   None),
             ("\0\0\0\0",                    Some(ZEROS)),
             ("{\0}\0",                      Some(ZEROS)),
-            ("{\"é\":\u{a0}1}",             Some("the character U+00A0 has no place there")),
+            ("{\"é\":\u{a0}1}",             Some("the character U+00A0 is not allowed there")),
             ("{\"a\": b}",                  None),
             ("{\"a\"",                      None),
             ("\r\n",                        Some("the file is empty")),

@@ -50,7 +50,7 @@ pub(crate) fn read(path: &str) -> Result<Key, String> {
 
 fn parse(bytes: &[u8]) -> Result<Key, &'static str> {
     let mut text =
-        json::decode(bytes).map_err(|_| "the file is not UTF-8 text; it needs the output of 'swim keygen'")?;
+        json::decode(bytes).map_err(|_| "the file is not UTF-8 text. It must contain the output of 'swim keygen'")?;
     text.retain(|c| !c.is_whitespace());
     if text.is_empty() {
         return Err("the file is empty");
@@ -59,9 +59,9 @@ fn parse(bytes: &[u8]) -> Result<Key, &'static str> {
         return Err(json::ZEROS);
     }
     if text.starts_with('[') {
-        return Err("the file begins like a keyring; give that to -keyring-file");
+        return Err("the file looks like a keyring. Pass it to -keyring-file instead");
     }
-    let key = decode(&text).map_err(|_| "the file must have one key in base64, without quotes or comments")?;
+    let key = decode(&text).map_err(|_| "the file must contain one key in base64, without quotes or comments")?;
     Key::new(&key).map_err(|_| "key size must be 16, 24 or 32 bytes")
 }
 

@@ -26,7 +26,11 @@ const MODES: [(&str, TlsMode); 3] = [("only", TlsMode::Only), ("dial", TlsMode::
 
 #[cfg(not(feature = "tls"))]
 pub(crate) fn configure(_: &mut Options, settings: &Settings) -> Result<(), String> {
-    if is_on(settings) { Err("This agent was built without the feature tls".to_owned()) } else { Ok(()) }
+    if is_on(settings) {
+        Err("This agent was built without TLS support (the Cargo feature tls)".to_owned())
+    } else {
+        Ok(())
+    }
 }
 
 /// Adds TLS to `options`, if the settings ask for it. The files are read when the member starts.
@@ -43,7 +47,7 @@ pub(crate) fn configure(options: &mut Options, settings: &Settings) -> Result<()
     }
 
     let Some(&(_, mode)) = MODES.iter().find(|(name, _)| *name == mode || mode.is_empty()) else {
-        return Err(format!("Unknown TLS mode: {mode}. There are: accept, dial, only"));
+        return Err(format!("Unknown TLS mode: {mode}. Use accept, dial or only"));
     };
     if settings.wire == "serf" {
         return Err("TLS cannot be used with -wire=serf: Serf's wire format needs UDP".to_owned());

@@ -70,7 +70,7 @@ impl Convergence {
             updates: self.updates as usize,
         };
         if scene.live() == 0 {
-            return Err(format!("if {} % of {} members have failed, none is left", self.failed, self.nodes));
+            return Err(format!("if {} % of {} members have failed, no member is left", self.failed, self.nodes));
         }
         let options = Options { seed: self.seed, jobs: self.jobs, verbose: !self.quiet, ..Options::default() };
         let results = convergence(&options, &scene);

@@ -30,7 +30,9 @@ impl Report {
         for path in &self.results {
             let json = at(path, fs::read(path))?;
             let results = serde_json::from_slice(&json);
-            all.push(results.map_err(|error| format!("{}: not results of an experiment: {error}", path.display()))?);
+            all.push(results.map_err(|error| {
+                format!("{}: the file does not contain the results of an experiment: {error}", path.display())
+            })?);
         }
         at(&self.output, fs::write(&self.output, report::html(&all)))?;
         say!("{}", self.output.display());

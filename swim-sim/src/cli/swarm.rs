@@ -231,7 +231,7 @@ impl Tally {
             say!("how often each rule has applied:");
             World::rules().for_each(|rule| say!("  {rule:18}{:10}", self.applied.get(rule).unwrap_or(&0)));
             let (late, all, allowed) = (self.late.len(), self.may_be_late, self.late_max());
-            say!("{late} of {all} worlds with a narrow link or steady loss are late; {allowed} may be");
+            say!("{late} of {all} worlds with a narrow link or steady loss are late (allowed: {allowed})");
             for (seed, misses) in &self.late {
                 misses.iter().for_each(|miss| say!("  seed {seed}: {miss}"));
             }

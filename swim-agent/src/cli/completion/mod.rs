@@ -45,7 +45,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         ["fish"] => fish::script(&program),
         ["members"] => member_names(parsed.clone()).join("\n"),
         [] => return Err(Failure::Usage("A shell must be specified: bash, zsh or fish.")),
-        [other] => return Err(Failure::Message(format!("No completion for {other:?}: only for bash, zsh and fish."))),
+        [other] => return Err(Failure::Message(format!("Unsupported shell {other:?}. Use bash, zsh or fish."))),
         [_, _, ..] => return Err(Failure::Usage("Too many command line arguments. Only a shell must be specified.")),
     };
     if !text.is_empty() {

@@ -77,7 +77,7 @@ fn page(style: Style, time: &str, list: &str) -> String {
     match style {
         Style::Json => list.to_owned(),
         Style::Appended => format!("==> {time}\n{list}\n"),
-        Style::Screen => format!("{CLEAR}==> {time}, Ctrl-C ends\n\n{list}"),
+        Style::Screen => format!("{CLEAR}==> {time}, press Ctrl-C to quit\n\n{list}"),
     }
 }
 
@@ -140,7 +140,7 @@ mod tests {
     #[test]
     fn pages() {
         let table = [
-            (Style::Screen, "\x1b[H\x1b[J==> NOW, Ctrl-C ends\n\na  127.0.0.1:7946  alive  k=\\u{1b}[2J"),
+            (Style::Screen, "\x1b[H\x1b[J==> NOW, press Ctrl-C to quit\n\na  127.0.0.1:7946  alive  k=\\u{1b}[2J"),
             (Style::Appended, "==> NOW\na  127.0.0.1:7946  alive  k=\x1b[2J\n"),
             (
                 Style::Json,

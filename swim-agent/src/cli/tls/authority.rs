@@ -47,7 +47,7 @@ impl Authority {
     /// Opens the CA. If none of its files exists, creates it if that is allowed. `cluster` replaces its cluster name.
     pub(super) fn open(directory: &Path, cluster: Option<&str>, may_create: bool) -> Result<Self, String> {
         if let Some(name) = cluster.filter(|name| DnsName::try_from(*name).is_err()) {
-            return Err(format!("the cluster name {name:?} is no DNS name"));
+            return Err(format!("the cluster name {name:?} is not a valid DNS name"));
         }
         let is_new = || ![CA, CA_KEY, CRL, INDEX].iter().any(|name| exists(&directory.join(name)));
         if !may_create && is_new() {
@@ -92,9 +92,11 @@ impl Authority {
         for member in members {
             let taken = files(member).map(|name| self.directory.join(name)).into_iter().find(|path| exists(path));
             match (taken, self.serials(member).next().is_some()) {
-                (_, false) if renew => return Err(format!("{member} has no certificate of this CA")),
-                (Some(path), true) if !renew => return Err(about(&path, "it exists; -renew replaces it")),
-                (Some(path), false) => return Err(about(&path, "it exists, and is not from this CA")),
+                (_, false) if renew => return Err(format!("{member} has no certificate from this CA")),
+                (Some(path), true) if !renew => {
+                    return Err(about(&path, "the file already exists. Use -renew to replace it"));
+                }
+                (Some(path), false) => return Err(about(&path, "the file already exists, and is not from this CA")),
                 _ => {}
             }
         }
@@ -124,7 +126,7 @@ impl Authority {
     /// Revokes all certificates that were ever issued to the members.
     pub(super) fn revoke(&mut self, members: &[String]) -> Result<(), String> {
         if let Some(member) = members.iter().find(|member| self.serials(member).next().is_none()) {
-            return Err(format!("{member} has no certificate of this CA"));
+            return Err(format!("{member} has no certificate from this CA"));
         }
         let serials = members.iter().flat_map(|member| self.serials(member));
         let serials: BTreeSet<_> = serials.filter(|serial| !self.revoked.contains_key(serial)).collect();
@@ -192,7 +194,7 @@ pub(super) fn check_name(member: &str) -> Result<(), String> {
     if !is_plain || member.len() > 64 {
         Err(format!("{member:?} must have 1 to 64 letters, digits, dashes, dots or underscores"))
     } else if lower == "ca" || lower == "crl" || lower.ends_with("-key") {
-        Err(format!("the files of {member:?} would have the names of others"))
+        Err(format!("the name {member:?} is reserved: a member cannot be named ca or crl, or end in -key"))
     } else {
         Ok(())
     }
@@ -212,8 +214,7 @@ fn read_key(directory: &Path) -> Result<KeyPair, String> {
         let mut certificates = CertificateDer::pem_slice_iter(ca.as_bytes()).flatten();
         certificates.any(|der| der.windows(name.len()).any(|window| window == name.as_bytes()))
     };
-    let foreign =
-        "this command has not made the CA, or the key is another's; use the tool that made it, or another -dir";
+    let foreign = "another tool created this CA, or ca-key.pem does not match ca.pem. Use that tool, or another -dir";
     KeyPair::from_pem(&key).ok().filter(is_ours).ok_or_else(|| about(directory, foreign))
 }
 
@@ -234,7 +235,7 @@ fn parameters_of_ca(key: &KeyPair) -> Result<CertificateParams, String> {
 /// What all certificates have, and the serial number in it.
 fn parameters(name: &str, days: u64) -> Result<(CertificateParams, u128), String> {
     let mut random = [0; 16];
-    getrandom::fill(&mut random).map_err(|error| format!("no random numbers: {error}"))?;
+    getrandom::fill(&mut random).map_err(|error| format!("cannot get random numbers: {error}"))?;
     // Positive, and without a leading zero.
     let serial = u128::from_be_bytes(random) >> 2 | 1 << 126;
     let mut parameters = CertificateParams::default();
@@ -257,7 +258,7 @@ fn exists(path: &Path) -> bool {
 
 fn read(path: &Path) -> Result<Zeroizing<String>, String> {
     let bytes = whole_file::read(path).map_err(|error| about(path, io_text(&error)))?;
-    String::from_utf8(bytes).map(Zeroizing::new).map_err(|_| about(path, "it is not UTF-8"))
+    String::from_utf8(bytes).map(Zeroizing::new).map_err(|_| about(path, "the file is not UTF-8"))
 }
 
 fn about(path: &Path, what: impl Display) -> String {

@@ -77,7 +77,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
             authority.issue(members, days, renew)?;
             for member in revoked {
                 complain(&format!(
-                    "Warning: {member} was revoked, and can join again with its new certificate; -revoke undoes that"
+                    "Warning: {member} was revoked, but can join again with its new certificate. -revoke undoes this"
                 ));
             }
         };
@@ -88,14 +88,14 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let mut text: String = written.iter().map(|path| format!("Wrote {}\n", path.display())).collect();
     let file = |name: &str| directory.join(name).display().to_string();
     if revoke {
-        text += &format!("\nCopy {} to all members, over the file of their -tls-crl.", file("crl.pem"));
+        text += &format!("\nCopy {} to all members, replacing their -tls-crl file.", file("crl.pem"));
     } else {
         let name = if cluster == authority::CLUSTER { String::new() } else { format!(" -tls-name={cluster}") };
         let cert = file(&format!("{}.pem", members[0]));
         let key = file(&format!("{}-key.pem", members[0]));
         let ca = file("ca.pem");
         let crl = file("crl.pem");
-        text += &format!("\nThe flags of {}:\n", members[0]);
+        text += &format!("\nStart {} with these flags:\n", members[0]);
         text += &format!("    -tls-ca={ca} -tls-cert={cert} -tls-key={key} -tls-crl={crl}{name}");
     }
     let written: Vec<_> = written.iter().map(|path| path.display().to_string()).collect();

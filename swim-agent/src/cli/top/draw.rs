@@ -122,7 +122,7 @@ fn condition(state: &State, now: Instant) -> Option<(String, Style)> {
     if let Some(silence) = state.silence(now) {
         return Some((format!("NO ANSWER for {} s", silence.as_secs()), ALARM));
     }
-    state.is_paused().then(|| ("PAUSED, p goes on".to_owned(), WARNING))
+    state.is_paused().then(|| ("PAUSED, p resumes".to_owned(), WARNING))
 }
 
 fn members(frame: &mut Frame<'_>, state: &State, area: Rect) {

@@ -68,7 +68,7 @@ pub(super) fn follow(address: String, token: String, wanted: WatchMembers, forma
                     return drop(follower.news.send_replace(News::Error(error.to_string())));
                 }
                 ClientError::Dial(_) | ClientError::Closed | ClientError::TimedOut => {
-                    follower.note_doubt(format!("it cannot be asked: {error}"));
+                    follower.note_doubt(format!("it is unreachable: {error}"));
                 }
             }
             thread::sleep(REDIAL_PAUSE);
@@ -106,14 +106,14 @@ impl Follower {
     fn note_doubt(&mut self, doubt: String) {
         self.news.send_replace(News::Doubt);
         if self.doubt.as_ref() != Some(&doubt) {
-            complain(&format!("Waiting for the agent, because {doubt}"));
+            complain(&format!("Waiting for the agent: {doubt}"));
         }
         self.doubt = Some(doubt);
     }
 
     fn note_list(&mut self, mut members: Vec<Watched>) {
         if self.doubt.take().is_some() {
-            complain("The agent vouches for its list");
+            complain("The agent's member list is available");
         }
         members.sort_by(|a, b| a.member.name.cmp(&b.member.name));
         let document = || Members::with_values(&members, self.wanted.value.is_some());
@@ -151,8 +151,8 @@ fn line(Watched { member, .. }: &Watched) -> Option<String> {
     String::from_utf8(line_of(member.name.as_bytes(), member.address?.ip(), &tags)).ok()
 }
 
-const SERFS_WIRE: &str = "on Serf's wire, an agent that is cut off declares the others failed one by one, so a list of \
-    live members shrinks. A list with -status='alive|failed' does not. See also 'swim wire'.";
+const SERFS_WIRE: &str = "with Serf's wire format, an agent that is cut off marks the other members as failed one by \
+    one, so this list can shrink. To keep them listed, use -status='alive|failed', or switch with 'swim wire native'.";
 
 /// The pause between two lists. So a deploy causes at most four runs a second.
 const PACE: Duration = Duration::from_millis(250);

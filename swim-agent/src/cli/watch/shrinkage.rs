@@ -46,9 +46,9 @@ impl Shrinkage {
                 self.trusted = after;
                 None
             }
-            Phase::Reconnected => Some(format!("it has come back alone, from a cluster of {trusted} members")),
+            Phase::Reconnected => Some(format!("it has come back alone, but its cluster had {trusted} members")),
             Phase::Small(_) => {
-                Some(format!("it has come back with {live} of {trusted} members. The others get up to a minute"))
+                Some(format!("it has come back with {live} of {trusted} members. Waiting up to a minute for the rest"))
             }
         }
     }

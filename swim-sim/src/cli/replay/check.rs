@@ -124,9 +124,11 @@ impl Check {
     fn warn(&self, verdict: Verdict, replay: &Replay<'_>) {
         let is_other_build = (replay.build(), replay.commit()) != (VERSION, COMMIT);
         match verdict {
-            Verdict::Diverged => eprintln!("warning: this build has acted differently from the member. {RERUN}"),
+            Verdict::Diverged => eprintln!("warning: this build behaved differently from the recorded member. {RERUN}"),
             Verdict::Unchecked if is_other_build => {
-                eprintln!("warning: another build has recorded this, and no checkpoint follows. {RERUN}");
+                eprintln!(
+                    "warning: another build made this recording, and no checkpoint confirms the last events. {RERUN}"
+                );
             }
             Verdict::Unchecked | Verdict::Same => {}
         }
@@ -162,9 +164,9 @@ fn next_checkpoint(replay: &mut Replay<'_>) -> Verdict {
     }
 }
 
-const RERUN: &str = "These events are those of a rerun, and the member may have had others; --kind event shows \
-                     those in its journal";
-const UNCHECKED: &str = "warning: no checkpoint vouches for this state, so the member may have had another";
+const RERUN: &str = "These events come from the replay, and the member may have seen different events. Use \
+    --kind event to show the events in its journal";
+const UNCHECKED: &str = "warning: no checkpoint confirms this state, so the member's real state may have differed";
 
 pub(super) fn damage_text(replay: &Replay<'_>, error: &ReplayError) -> Failure {
     format!("at byte {}: {error}", replay.position())
@@ -175,7 +177,7 @@ pub(super) fn cut_off_text(replay: &Replay<'_>) -> Option<Failure> {
     let (position, rest) = (replay.position(), replay.rest());
     (rest > 0).then(|| {
         format!(
-            "cut off at byte {position}: only {rest} bytes of the last record are there; \
+            "cut off at byte {position}: the last record ends after byte {rest}; \
              everything before it was replayed"
         )
     })

@@ -62,7 +62,7 @@ impl<'a> Page<'a> {
         let Survey { clock, lanes, remarks, .. } = self.survey;
         if self.is_too_long() {
             return Err(format!(
-                "{} entries are too many for a page, which takes {ENTRIES_MAX}: choose some with --from, --to, \
+                "{} entries are too many for a page (at most {ENTRIES_MAX}). Select fewer with --from, --to, \
                  --member or --kind",
                 self.count
             ));

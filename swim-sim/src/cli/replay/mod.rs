@@ -72,7 +72,7 @@ impl Args {
             (None, check, [source]) if source.uses_inputs => (check.unwrap_or_default().run(source.replay()?, out))
                 .map(|faults| faults.iter().map(|fault| source.at(fault)).collect()),
             (_, Some(_), _) => {
-                return Err("the options for going input by input take one recording, with inputs".into());
+                return Err("the options that step through inputs need exactly one recording, not a journal".into());
             }
             (timeline, None, _) => timeline.unwrap_or_default().run(&mut sources, out)?,
         };

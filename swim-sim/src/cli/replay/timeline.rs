@@ -68,7 +68,7 @@ impl Timeline {
         let resolve = |moment: Option<Moment>, none| moment.map_or(Ok(none), |moment| survey.clock.resolve(moment));
         let (from, to) = (resolve(self.from, Time::MIN)?, resolve(self.to, Time::MAX)?);
         if self.why.is_some() && self.html.is_none() && !(self.member.is_empty() && self.kind.is_empty()) {
-            return Err("--member and --kind choose from the timeline, which --why does not print".into());
+            return Err("--member and --kind filter the timeline, so they cannot be used with --why".into());
         }
         if from > to {
             return Err("--from is later than --to".into());
@@ -129,7 +129,8 @@ impl Timeline {
         match &self.why {
             Some(name) if explanations.is_empty() => {
                 let is_alone = survey.lanes.iter().all(|lane| *lane.member == **name);
-                let hint = if is_alone { "; no member reports itself, so add another's recording" } else { "" };
+                let hint =
+                    if is_alone { "; a member never reports itself, so add another member's recording" } else { "" };
                 faults.push(format!("no recorded member has reported \"{name}\" as failed{time}{hint}"));
             }
             None if is_empty && unseen_members.is_empty() && unseen_kinds.is_empty() => {
@@ -168,7 +169,8 @@ fn survey(sources: &mut [Source]) -> Result<Survey, Failure> {
     for (source, lane) in sources.iter_mut().zip(&survey.lanes) {
         let is_ours = source.replay().is_ok_and(|it| (it.build(), it.commit()) == (env!("CARGO_PKG_VERSION"), COMMIT));
         if !lane.is_exact || !lane.has_stopped && (is_other_build || !is_ours) {
-            has_changed |= source.fall_back(&source.at("this build may not act like the one that has recorded"));
+            has_changed |= source
+                .fall_back(&source.at("this build may behave differently from the build that made the recording"));
         }
     }
     if has_changed { Survey::of(sources) } else { Ok(survey) }
