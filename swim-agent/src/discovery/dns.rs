@@ -93,14 +93,14 @@ impl Nameservers {
         let name = Name::from_str_relaxed(name).map_err(|_| LookupError::NotAName)?;
         let mut failure: Option<LookupError> = None;
         for name in self.candidates(name) {
-            let (index, found) = self.ask(|resolver| resolver.srv_lookup(name.clone())).await;
-            // The nameserver that has answered is asked first from now on.
-            self.resolvers.rotate_left(index);
+            let (silent, found) = self.ask(|resolver| resolver.srv_lookup(name.clone())).await;
+            // Only silent nameservers lose their place. One that has refused this name may know the next.
+            self.resolvers.rotate_left(silent);
             match found {
                 Ok(found) => return Ok(services(&found)),
-                // The first reply counts: a nameserver may refuse all questions about the other domains. But a name
-                // without any reply may exist.
-                Err(error) => failure = failure.filter(|first| !first.is_reply() || error.is_reply()).or(Some(error)),
+                // The first error counts: a nameserver may refuse all questions about the other domains. But a name
+                // whose lookup is disrupted may exist.
+                Err(error) => failure = failure.filter(|first| first.is_outage() || !error.is_outage()).or(Some(error)),
             }
         }
         Err(failure.unwrap_or(LookupError::NotAName))
@@ -125,23 +125,28 @@ impl Nameservers {
         names
     }
 
-    /// Asks the resolvers in turn, until one returns the records or knows that there are none. Also returns the index
-    /// of that resolver, or else 0.
+    /// Asks the resolvers in turn, until one returns the records or knows that there are none. Also returns how many
+    /// came before the first that replied.
     async fn ask<'a, T, F>(&'a self, look_up: impl Fn(&'a TokioResolver) -> F) -> (usize, Result<T, LookupError>)
     where
         F: Future<Output = Result<T, NetError>>,
     {
         let mut failure = LookupError::NoServer;
+        let mut silent = 0;
         for (index, (server, resolver)) in self.resolvers.iter().enumerate() {
-            match look_up(resolver).await.map_err(|error| LookupError::At(*server, error.into())) {
-                Ok(found) => return (index, Ok(found)),
-                Err(error) if error.is_absence() => return (index, Err(error)),
+            let result = look_up(resolver).await.map_err(|error| LookupError::At(*server, error.into()));
+            if silent == index && result.as_ref().is_err_and(|error| !error.is_reply()) {
+                silent += 1;
+            }
+            match result {
+                Ok(found) => return (silent, Ok(found)),
+                Err(error) if error.is_absence() => return (silent, Err(error)),
                 // Keep the first failure that says more than a timeout.
                 Err(error) if failure.is_silence() => failure = error,
                 Err(_) => {}
             }
         }
-        (0, Err(failure))
+        (silent, Err(failure))
     }
 }
 
@@ -197,6 +202,10 @@ impl LookupError {
 
     fn is_reply(&self) -> bool {
         self.is_absence() || matches!(self, Self::At(_, Fault::Referral | Fault::Code(_)))
+    }
+
+    fn is_outage(&self) -> bool {
+        !self.is_reply() || matches!(self, Self::At(_, Fault::Code(ResponseCode::ServFail)))
     }
 
     fn is_silence(&self) -> bool {

@@ -108,7 +108,7 @@ async fn a_truncated_reply_leads_to_tcp() {
     }
 }
 
-/// If a nameserver fails, or only refers to others, the next one is asked. That one is then asked first.
+/// If a nameserver fails, or only refers to others, the next one is asked. Only a silent one loses its place.
 #[tokio::test]
 async fn the_next_nameserver_is_asked() {
     const BAD: [Answer; 5] = [
@@ -122,11 +122,11 @@ async fn the_next_nameserver_is_asked() {
         |query, tcp| if tcp { None } else { truncated(query, 512) },
         |_, _| None,
     ];
-    for (n, bad) in BAD.into_iter().enumerate() {
+    for (n, (bad, is_silent)) in BAD.into_iter().zip([false, false, false, true, true]).enumerate() {
         let mut nameservers = nameservers(&[bad, |query, _| reply(query, 1)], &[]).await;
         let good = nameservers.resolvers[1].0;
         assert_eq!(nameservers.services(NAME).await.unwrap().len(), 1, "{n}");
-        assert_eq!(nameservers.resolvers[0].0, good, "{n}");
+        assert_eq!(nameservers.resolvers[0].0 == good, is_silent, "{n}");
     }
 }
 
@@ -139,6 +139,16 @@ async fn the_order_of_the_nameservers_counts() {
         assert!(found(&[denies, knows]).await.unwrap_err().is_absence());
         assert_eq!(found(&[knows, denies]).await.unwrap().len(), 1);
     }
+}
+
+#[tokio::test]
+async fn a_public_nameserver_does_not_deny_a_private_name() {
+    let private: Answer = |query, _| match &*query.queries[0].name().to_ascii() {
+        "_serf._tcp.web.corp." => reply(query, 1),
+        _ => error(query, ResponseCode::Refused),
+    };
+    let mut both = nameservers(&[private, |query, _| error(query, ResponseCode::NXDomain)], &["corp"]).await;
+    assert_eq!(both.services("_serf._tcp.web").await.unwrap().len(), 1);
 }
 
 #[tokio::test]
@@ -158,16 +168,17 @@ async fn the_search_goes_on_after_a_failure() {
     assert_eq!(nameservers.services("_serf._tcp.example").await.unwrap().len(), 1);
 }
 
-/// A search domain that lacks the name must not hide that the lookup of the name itself has failed.
+/// In either order, a name that does not exist must not hide that the lookup of another has failed.
 #[tokio::test]
-async fn the_first_name_of_a_search_decides_the_error() {
+async fn a_failure_within_a_search_is_no_absence() {
     const LONG: &str = "_serf._tcp.a.b.example.org";
     fn by_domain(query: &Message, code: ResponseCode, in_domain: ResponseCode) -> Option<Vec<u8>> {
         error(query, if name("corp.").zone_of(query.queries[0].name()) { in_domain } else { code })
     }
     let fails: Answer = |query, _| by_domain(query, ResponseCode::ServFail, ResponseCode::NXDomain);
     let denies: Answer = |query, _| by_domain(query, ResponseCode::NXDomain, ResponseCode::Refused);
-    for (answer, is_absence) in [(fails, false), (denies, true)] {
+    let fails_later: Answer = |query, _| by_domain(query, ResponseCode::NXDomain, ResponseCode::ServFail);
+    for (answer, is_absence) in [(fails, false), (fails_later, false), (denies, true)] {
         let error = nameservers(&[answer], &["corp"]).await.services(LONG).await.unwrap_err();
         assert_eq!(error.is_absence(), is_absence, "{error}");
     }
