@@ -36,12 +36,16 @@ impl Scene<'_> {
     }
 
     async fn launch(&self, name: &str, seeds: &[&str]) -> Cluster<Simulated> {
+        Cluster::start_on(self.sim.runtime(name), self.options(name, seeds)).await.unwrap()
+    }
+
+    fn options(&self, name: &str, seeds: &[&str]) -> Options {
         let mut options = Options::lan(name, ([0, 0, 0, 0], 7946).into());
         options.snapshot = Some(self.disks.join(name));
         options.seeds = seeds.iter().map(ToString::to_string).collect();
         options.config.serf.user_coalesce_period = secs(3);
         options.config.serf.user_quiescent_period = secs(1);
-        Cluster::start_on(self.sim.runtime(name), options).await.unwrap()
+        options
     }
 
     /// Sends an event for each letter.
@@ -295,6 +299,40 @@ fn a_snapshot_under_a_new_name_reports_when_its_writer_turns_out_to_be_gone() {
                 scene.kill("c");
             }
             scene.sim.sleep(secs(40)).await;
+            assert_eq!(take(&mut events, 99).await, expected);
+        });
+    }
+}
+
+/// The writer has restarted with Serf's protocol since the copy.
+#[test]
+fn a_snapshot_under_a_new_name_reports_only_a_failure_of_a_writer_that_gossips() {
+    for (leaves, expected) in [(false, "[2]"), (true, "")] {
+        story(async |scene| {
+            let (a, c) = (scene.start("a", &[]).await, scene.start("c", &["a"]).await);
+            scene.send(&a, "x").await;
+            assert_eq!(scene.heard(&c).await, "x");
+            scene.sim.sleep(secs(1)).await;
+            scene.copy("c", "d");
+            scene.kill("c");
+            let mut options = scene.options("c", &["a"]);
+            options.config.swim.baseline.gossip_only = true;
+            let c = Cluster::start_on(scene.sim.runtime("c"), options).await.unwrap();
+            scene.sim.sleep(secs(10)).await;
+            scene.send(&a, "yz").await;
+            // The first state must come from `a`, because only `a` numbers events.
+            scene.sim.partition(&[&["c"]]);
+            let d = scene.launch("d", &["a"]).await;
+            let mut events = d.events();
+            scene.sim.sleep(ms(500)).await;
+            scene.sim.heal();
+            assert_eq!((d.members().len(), take(&mut events, 99).await.as_str()), (3, ""));
+            if leaves {
+                c.run_until(async {}).await.unwrap();
+            } else {
+                scene.kill("c");
+            }
+            scene.sim.sleep(secs(60)).await;
             assert_eq!(take(&mut events, 99).await, expected);
         });
     }
