@@ -137,7 +137,9 @@ fn log_events() -> String {
         `peer` and `from`. Events that other members\ncan cause are [rate-limited](../limits.md#a-member). \
         [Troubleshooting](../troubleshooting.md) covers the most common\nwarnings.\n\n## Events\n"
         .to_owned();
-    let source = read("swim-core/src/log.rs") + &read("swim-driver/src/net/tls/mod.rs");
+    let source = ["swim-core/src/log.rs", "swim-driver/src/net/tls/mod.rs", "swim-driver/src/tasks/stalls.rs"]
+        .map(read)
+        .concat();
     let mut rows: Vec<_> = source.lines().filter_map(|line| line.strip_prefix("//! | `")).collect();
     rows.sort_unstable();
     for row in rows {

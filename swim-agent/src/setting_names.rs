@@ -27,6 +27,10 @@ pub(crate) fn log_field(name: &'static str, value: String) -> Option<(&'static s
         "error" => Some((name, key_message(value))),
         "bytes_max" => Some(("record_size_limit", value)),
         "runtime_hint" => None,
+        "message" => match value.strip_prefix("this member was paused") {
+            Some(rest) => Some((name, format!("This agent was paused{rest}"))),
+            None => Some((name, value)),
+        },
         _ => Some((name, value)),
     }
 }
@@ -36,7 +40,7 @@ pub(crate) fn config_text(error: &ConfigError) -> String {
     if let ConfigError::Unusable { field, reason } = *error {
         ConfigError::Unusable { field: setting(field).unwrap_or(field), reason }.to_string()
     } else if let ConfigError::EventRetention(time) = error {
-        format!("event_retention is {time:?}, at most a day is possible")
+        format!("event_retention is {time:?}, but the maximum is one day")
     } else {
         error.to_string()
     }
@@ -115,6 +119,7 @@ mod tests {
             (("setting", "`bind` and `advertise`"),    Some(("setting", "-bind, -iface and -advertise"))),
             (("setting", "streams_max"),               None),
             (("runtime_hint", "see the guide"),        None),
+            (("message", "this member was paused"),    Some(("message", "This agent was paused"))),
             (("bytes_max", "7"),                       Some(("record_size_limit", "7"))),
             (("error", "no file /a/swim.members_max"), Some(("error", "no file /a/swim.members_max"))),
         ];

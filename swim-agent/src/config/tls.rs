@@ -47,7 +47,7 @@ pub(crate) fn configure(options: &mut Options, settings: &Settings) -> Result<()
     }
 
     let Some(&(_, mode)) = MODES.iter().find(|(name, _)| *name == mode || mode.is_empty()) else {
-        return Err(format!("Unknown TLS mode: {mode}. Use accept, dial or only"));
+        return Err(format!("Unknown TLS mode: {mode}. Valid modes are: accept, dial, only"));
     };
     if settings.wire == "serf" {
         return Err("TLS cannot be used with -wire=serf: Serf's wire format needs UDP".to_owned());

@@ -301,7 +301,7 @@ pub enum ConfigError {
     #[error("the transport tcp needs the native wire format, because Serf's needs UDP")]
     Transport,
     /// `serf.event_retention` is longer than a day.
-    #[error("serf.event_retention is {0:?}, at most a day is possible")]
+    #[error("serf.event_retention is {0:?}, but the maximum is one day")]
     EventRetention(Duration),
     /// The `zone` is empty, is too long, or contains characters other than visible ASCII.
     #[error("zone must be 1 to {ZONE_LEN_MAX} ASCII characters without spaces, not {0:?}")]

@@ -1,4 +1,8 @@
 //! Warns if the main loop has not run for so long that the others may declare the member failed.
+//!
+//! | name | level | fields | meaning |
+//! |---|---|---|---|
+//! | `member_paused` | WARN | `ms`, `cause` | this node did not run for `ms` milliseconds; it may be marked as failed |
 
 use core::time::Duration;
 use std::time::Instant;
@@ -24,7 +28,8 @@ impl Stalls {
             self.warned = Some(now);
             let seconds = stall.as_secs_f64();
             warn!(
-                target: "swim_driver::drive", ms = stall.as_millis(), cause = %CAUSE, runtime_hint = %RUNTIME_HINT,
+                name: "member_paused", target: "swim_driver::drive",
+                ms = stall.as_millis(), cause = %CAUSE, runtime_hint = %RUNTIME_HINT,
                 "this member was paused or starved of CPU for {seconds:.1} s, and may be marked as failed"
             );
         }

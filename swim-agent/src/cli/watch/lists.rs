@@ -68,7 +68,7 @@ pub(super) fn follow(address: String, token: String, wanted: WatchMembers, forma
                     return drop(follower.news.send_replace(News::Error(error.to_string())));
                 }
                 ClientError::Dial(_) | ClientError::Closed | ClientError::TimedOut => {
-                    follower.note_doubt(format!("it is unreachable: {error}"));
+                    follower.note_doubt(format!("the connection failed: {error}"));
                 }
             }
             thread::sleep(REDIAL_PAUSE);
