@@ -89,7 +89,7 @@ fn a_latecomer_goes(first: Kind) {
         }
         Twin::Ours(member) => {
             let error = member.cannot_join(&serfs[0]);
-            assert!(error.contains("has our name"), "{error}");
+            assert!(error.contains("is already used by the member at"), "{error}");
             member.crash();
         }
     }

@@ -87,8 +87,8 @@ fn a_running_cluster_gets_a_key() {
     let (incoming, outgoing) = ("-encrypt-verify-incoming=false", "-encrypt-verify-outgoing=false");
     let rounds: [(&[&str], &str, &str); 4] = [
         (&[], "Encrypted: false\n", ""),
-        (&[&encrypt, incoming, outgoing], "Encrypted: NOT YET: plain packets are sent and accepted", "sent: plain"),
-        (&[&encrypt, incoming], "Encrypted: true, BUT PLAIN PACKETS ARE ACCEPTED", "sent: sealed"),
+        (&[&encrypt, incoming, outgoing], "Encrypted: NOT YET: plain packets are sent and accepted", "sends plain"),
+        (&[&encrypt, incoming], "Encrypted: true, BUT PLAIN PACKETS ARE ACCEPTED", "sends sealed"),
         (&[&encrypt], "Encrypted: true\n", ""),
     ];
     for wire in ["-wire=native", "-wire=serf"] {
@@ -113,7 +113,7 @@ fn a_running_cluster_gets_a_key() {
         }
         let stranger = Agent::start("stranger", &[wire, UNHURRIED]);
         assert_eq!(stranger.swim("join", &[&agents[0].bind.to_string()]).code, Some(1));
-        agents[0].wait_for("It does not encrypt");
+        agents[0].wait_for("The sender is not encrypting");
         assert!(!agents[0].output.contains("NOT ENFORCED"), "{}", agents[0].output);
     }
 }
@@ -126,8 +126,16 @@ fn the_other_wire_format_is_named_in_the_log() {
     let joined = b.swim("join", &[&a.bind.to_string()]);
     assert_eq!(joined.code, Some(1));
     assert!(joined.stdout.starts_with("Error joining the cluster: 1 error occurred:\n\t* "), "{}", joined.stdout);
-    assert!(joined.stdout.contains("see --wire"), "{}", joined.stdout);
-    a.wait_for("start this agent with --wire");
+    assert!(joined.stdout.contains("Check that -label and -wire match"), "{}", joined.stdout);
+    a.wait_for("The sender uses the other wire format. Set -wire=");
+}
+
+#[test]
+fn a_join_under_a_name_in_use_names_its_owner() {
+    let (owner, namesake) = (Agent::start("b", &[]), Agent::start("b", &[]));
+    let joined = namesake.swim("join", &[&owner.bind.to_string()]);
+    let expected = format!("the name \"b\" is already used by the member at {}\n", owner.bind);
+    assert!(joined.code == Some(1) && joined.stdout.contains(&expected), "{joined:?}");
 }
 
 /// Finding the wire format takes an attempt in the wrong one. Neither side warns of that.

@@ -196,7 +196,7 @@ fn members_without_an_agent() {
 fn shells_that_are_not_known() {
     let unknown = swim(&["completion", "tcsh"]);
     assert_eq!(unknown.code, Some(1));
-    assert!(unknown.stdout.starts_with("No completion for \"tcsh\""), "{}", unknown.stdout);
+    assert!(unknown.stdout.starts_with("Unsupported shell \"tcsh\""), "{}", unknown.stdout);
     assert_eq!(swim(&["completion"]).code, Some(1));
     assert_eq!(swim(&["completion", "bash", "zsh"]).code, Some(1));
 }

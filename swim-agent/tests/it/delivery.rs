@@ -40,7 +40,7 @@ fn senders_and_lost_events_are_reported() {
     for number in 2 + count..=EVENTS {
         assert_eq!(listener.record().1["Number"], number);
     }
-    c.wait_for(&format!("missed {count} user events of a"));
+    c.wait_for(&format!("missed {count} of the user events from a"));
     c.members_until(|_| std::fs::read_to_string(&seen).unwrap() == format!("user a 1\nmissed a 2 {count}\n"));
     let metrics = ask(c.banner("Metrics"), "GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n");
     assert_eq!(value(&metrics, r#"swim_user_event_repairs_total{outcome="missed"}"#), Some(count as f64));

@@ -170,5 +170,5 @@ fn a_full_list_says_that_departed_members_count() {
     let mut a = Agent::start("a", &["-config-file", &directory.write("a.json", r#"{"members_max": 2}"#)]);
     Agent::start("b", &[&format!("-join={}", a.bind)]).swim("leave", &[]);
     let _c = Agent::start("c", &[&format!("-retry-join={}", a.bind)]);
-    a.wait_for("Those that have left or failed count too");
+    a.wait_for("Members that have left or failed count too");
 }

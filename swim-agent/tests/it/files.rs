@@ -138,8 +138,8 @@ fn keys_that_cannot_be_kept_are_reported() {
     fs::create_dir_all(obstacle.join("in-the-way")).unwrap();
     let mut agent = Agent::start("a", &[TOKEN, UNHURRIED, "-keyring-file", &file]);
     agent.wait_for(&format!(
-        "[WARN] agent: Cannot replace keyring file {file}: open {file}.new: file exists. Changes of keys will be reported as \
-         failed, as the next start would not know them\n"
+        "[WARN] agent: Cannot replace keyring file {file}: open {file}.new: file exists. Key changes will be reported \
+         as failed, because they would not survive a restart\n"
     ));
     let install = format!("-install={NEW}");
     for change in [&install, &install, &format!("-use={NEW}")] {

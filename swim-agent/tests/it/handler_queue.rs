@@ -46,14 +46,14 @@ fn thousands_of_events_wait() {
     let handler = format!("user=echo $SERF_USER_EVENT >> LOG; {UNTIL_TOLD}");
     let mut scene = Scene::new("thousands", &[&handler], &["-log-level=info"]);
     burst(&mut scene.agent, COUNT);
-    for text in ["Not running script", "were dropped", "left out"] {
+    for text in ["Not running script", "came too fast", "left out"] {
         assert!(!scene.agent.output.contains(text), "{}", scene.agent.output);
     }
     assert_eq!(scene.agent.output.matches("Received event: user-event: e").count() as u64, COUNT);
     // The first event is being handled, and all others still wait.
     scene.agent.signal("TERM");
     scene.agent.ended();
-    let last = format!("[WARN] agent: {} events still wait for event handlers", COUNT - 1);
+    let last = format!("[WARN] agent: The agent is exiting, so event handlers will miss {} of", COUNT - 1);
     assert!(scene.agent.output.contains(&last), "{}", scene.agent.output);
 }
 
@@ -123,7 +123,7 @@ fn a_flood_hides_no_failure() {
         socket.send_to(&compound(&parts), scene.agent.bind).unwrap();
         sleep(Duration::from_millis(1));
     }
-    scene.agent.wait_for(" events came too fast and were dropped");
+    scene.agent.wait_for("Events came too fast, so the agent dropped ");
     assert_eq!(failed(&scene.log_until(|_| true)), 1);
 }
 

@@ -365,10 +365,10 @@ fn output_that_comes_too_late_for_the_answer_causes_a_warning() {
     assert_eq!(query(&scene.agent, "q", &["-timeout=8s"]), ["Response from 'a': early"]);
     scene.tell();
     scene.log_until(|log| log.matches("done").count() == 2);
-    scene.agent.wait_for("printed more after it had ended");
+    scene.agent.wait_for("printed more after it had exited");
     scene.agent.signal("TERM");
     scene.agent.ended();
-    assert_eq!(scene.agent.output.matches("printed more after it had ended").count(), 1, "{}", scene.agent.output);
+    assert_eq!(scene.agent.output.matches("printed more after it had exited").count(), 1, "{}", scene.agent.output);
 }
 
 /// If a script closes its input and output, the agent still waits for the script to end. A script that does not read
@@ -390,7 +390,7 @@ fn the_queue_has_a_bound() {
     event(&scene.agent, "0", "");
     scene.log_until(|log| log == "0\n");
     (1..=5).for_each(|n| event(&scene.agent, &n.to_string(), ""));
-    scene.agent.wait_for("too many events wait for it\n");
+    scene.agent.wait_for("its queue is full\n");
     assert_eq!(scene.log_until(|_| true), "0\n");
     scene.tell();
     let log = scene.log_until(|log| log.lines().count() >= 3);
@@ -409,7 +409,7 @@ fn a_reload_knows_its_handlers_again() {
     scene.agent.signal("HUP");
     scene.agent.wait_for("==> Reloading configuration...");
     event(&scene.agent, "1", "");
-    scene.agent.wait_for(" for user-event: 1: it still runs\n");
+    scene.agent.wait_for(" for user-event: 1: it is still running\n");
     scene.tell();
     assert_eq!(scene.log_until(|_| true), "0\n");
 }
@@ -440,7 +440,7 @@ fn busy_handlers_can_be_skipped() {
     event(&scene.agent, "0", "");
     scene.log_until(|log| log == "0\n");
     event(&scene.agent, "1", "");
-    scene.agent.wait_for("for user-event: 1: it still runs\n");
+    scene.agent.wait_for("for user-event: 1: it is still running\n");
     scene.tell();
     let deadline = Instant::now() + PATIENCE;
     // Send the event repeatedly, because it is dropped as long as the handler is busy.

@@ -162,7 +162,7 @@ fn a_thousand_connections(start: Start) {
         clients.push(Client::over(raw));
         assert!(clients.len() <= bound, "the number of clients is unlimited");
     }
-    agent.wait_for(&format!("{bound} are connected"));
+    agent.wait_for(&format!("the limit of {bound} clients is reached"));
     assert!(clients[bound / 2].ask("members", 1, &Value::Null).is_ok());
     clients.truncate(10);
     let deadline = Instant::now() + PATIENCE;
@@ -183,7 +183,7 @@ fn few_open_files_are_shared_with_the_cluster() {
     let mut agent = Agent::start_with(after("ulimit -n 64"), "127.0.0.1", "a", &[]);
     let clients: Vec<_> = (0..32).map(|_| Client::shaken(&agent)).collect();
     assert_eq!(Raw::connect(&agent).read(), None);
-    agent.wait_for("32 are connected");
+    agent.wait_for("the limit of 32 clients is reached");
     // Other members can still open streams to this agent, as they must in order to join.
     let other = Agent::start("b", &["-join", &agent.bind.to_string()]);
     other.members_until(|members| members.matches("alive").count() == 2);
@@ -243,7 +243,7 @@ fn guessing_the_token_gets_nowhere(start: Start) {
         client.request("auth", 1, &json!({ "AuthKey": "sekre" }));
         assert!(client.message().is_some() && client.message().is_none(), "closed after the 64th");
     }
-    agent.wait_for_several(10, ": not admitted within 64 requests");
+    agent.wait_for_several(10, ": no handshake or authentication within 64 requests");
 }
 
 /// The event streams and the queries of a connection share one limit. When it is reached, new ones are refused until
@@ -305,7 +305,7 @@ fn a_client_that_never_reads(start: Start) {
     is_well(&agent);
     is_small(&agent);
     drop(processor);
-    agent.wait_for("does not read any more");
+    agent.wait_for("has stopped reading");
 }
 
 /// A client stops event streams while many of their records are still being sent. No record is truncated. After the

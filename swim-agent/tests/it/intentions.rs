@@ -131,8 +131,8 @@ fn oversized_requests_name_the_limit() {
         ("event",   &["deploy", &long],         "at most 65536"),
         ("query",   &["deploy", &long],         "at most 65536"),
         ("tags",    &["-set", &long],           "at most 65536"),
-        ("members", &["-tag", &long],           "more than 32768 bytes"),
-        ("members", &["-tag", &long[..40_000]], "more than 32768 bytes"),
+        ("members", &["-tag", &long],           "longer than 32768 bytes"),
+        ("members", &["-tag", &long[..40_000]], "longer than 32768 bytes"),
     ];
     for (name, arguments, words) in table {
         let said = agent.swim(name, arguments);

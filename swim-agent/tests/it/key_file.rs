@@ -36,8 +36,8 @@ fn a_wrong_file_is_an_error_that_shows_no_key() {
         (vec![file("empty", "\n")], "the file is empty"),
         (vec![file("quoted", &format!("KEY={KEY}"))], "one key in base64"),
         (vec![format!("-encrypt-file={KEY}")], "and not the key"),
-        (vec![good.clone(), format!("-encrypt={KEY}")], "excludes -encrypt"),
-        (vec![good.clone(), keyring], "excludes -encrypt and -keyring-file"),
+        (vec![good.clone(), format!("-encrypt={KEY}")], "cannot be combined with -encrypt"),
+        (vec![good.clone(), keyring], "cannot be combined with -encrypt or -keyring-file"),
         (vec![good.clone(), good.replace("encrypt-file", "snapshot")], "would both use"),
     ];
     for (flags, expected) in &table {

@@ -100,7 +100,7 @@ fn a_failed_member_with_a_larger_size_is_named_until_it_is_removed() {
     let spare = Agent::start_with_snapshot("spare", &["-election=cron:5", &join]);
     let agents = [a, Agent::start_with_snapshot("b", &[FLAGS[0], FLAGS[1], &join])];
     for agent in &agents {
-        agent.swim_until("leader", &["cron"], |said| said.stderr.contains("spare has other settings"));
+        agent.swim_until("leader", &["cron"], |said| said.stderr.contains("spare uses different settings"));
     }
     drop(spare);
     for agent in &agents {

@@ -31,16 +31,16 @@ fn no_list_is_passed_on_while_the_agent_is_down_or_looks_for_its_seeds() {
     let flags = [&*format!("-retry-join={seed}"), "-retry-interval=1s", &format!("-rpc-addr={rpc}")].map(str::to_owned);
     let start = |bind| Agent::start("b", &[&flags[0], &flags[1], &flags[2], &format!("-bind={bind}")]);
     let (mut watch, bind) = (watch(&rpc, &NAMES), reserved());
-    watch.wait_for("it cannot be asked");
+    watch.wait_for("the connection failed");
     let b = start(bind);
-    watch.wait_for("its last join has failed");
+    watch.wait_for("the agent's last join has failed");
     let _a = Agent::start("a", &[&format!("-bind={seed}")]);
     watch.wait_for("list: a b.");
     assert_eq!(watch.output.matches("list:").count(), 1, "{}", watch.output);
 
     watch.forget();
     drop(b);
-    watch.wait_for("it cannot be asked");
+    watch.wait_for("the connection failed");
     let b = start(bind);
     let _c = Agent::start("c", &[&format!("-join={}", b.bind)]);
     watch.wait_for("list: a b c.");
@@ -58,7 +58,7 @@ fn only_a_flag_lets_the_last_survivor_go_on() {
     trusting.forget();
     drop(b);
     trusting.wait_for("list: a.");
-    careful.wait_for("it has lost all other members");
+    careful.wait_for("the agent has lost all other members");
     assert!(!careful.output.contains("list:"), "{}", careful.output);
 }
 
@@ -81,7 +81,7 @@ fn a_failed_run_is_repeated_and_signals_reach_the_command() {
     let script = r#"test -e "$0" || { touch "$0"; exit 7; }
         trap 'echo stopped; exit' TERM; echo running; while sleep 0.1; do :; done"#;
     let mut watch = watch(&a.rpc, &["--", "sh", "-c", script, mark.to_str().unwrap()]);
-    watch.wait_for("It runs again");
+    watch.wait_for("Retrying in");
     watch.wait_for("running");
     watch.signal("TERM");
     assert_eq!(watch.ended(), Some(0));

@@ -164,7 +164,7 @@ fn refusals_are_said_once_a_minute() {
     let packet = [&[7, 2, 0, len, 0, len][..], ping, ping].concat();
     let line = |from: &UdpSocket| {
         let from = from.local_addr().unwrap();
-        format!("[WARN] memberlist: Refused some of what came from {from}: requests_over_limit")
+        format!("[WARN] memberlist: Refused some messages from {from}: requests_over_limit")
     };
     let [one, other] = ["127.0.0.92:0", "127.0.0.93:0"].map(|address| UdpSocket::bind(address).unwrap());
     for _ in 0..3 {
@@ -173,7 +173,7 @@ fn refusals_are_said_once_a_minute() {
     other.send_to(&packet, agent.bind).unwrap();
     agent.wait_for(&line(&other));
     assert!(agent.output.contains(&line(&one)), "{}", agent.output);
-    assert_eq!(agent.output.matches("Refused some of what came").count(), 2, "{}", agent.output);
+    assert_eq!(agent.output.matches("Refused some messages").count(), 2, "{}", agent.output);
 }
 
 /// A datagram of 64 KiB can contain twenty thousand messages. The agent logs only a limited number of lines about
@@ -352,4 +352,19 @@ pub(crate) fn compound(parts: &[Vec<u8>]) -> Vec<u8> {
     parts.iter().for_each(|part| message.extend(u16::try_from(part.len()).unwrap().to_be_bytes()));
     parts.iter().for_each(|part| message.extend(part));
     message
+}
+
+/// The text gives the length of the pause once. JSON also has it as a field.
+#[test]
+fn a_pause_is_logged_in_the_agents_words() {
+    let table =
+        [("-log-format=text", "marked as failed\n"), ("-log-format=json", r#""member_paused","fields":{"ms":"#)];
+    crate::support::at_once(table, |(format, expected)| {
+        let mut agent = Agent::start("a", &[format, "-stall-tolerance=2s"]);
+        agent.signal("STOP");
+        std::thread::sleep(core::time::Duration::from_secs(4));
+        agent.signal("CONT");
+        agent.wait_for(expected);
+        assert!(agent.output.contains("This agent was paused or starved of CPU for "), "{}", agent.output);
+    });
 }

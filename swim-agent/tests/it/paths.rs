@@ -23,7 +23,10 @@ fn agents_without_udp_find_nothing_wrong() {
 #[ignore = "namespaces: needs a network namespace, iproute2 and nft"]
 fn blocked_udp_is_reported() {
     let said = with_rule("meta l4proto udp drop", "until_said c 'UDP does not pass between this agent and d at'");
-    assert_eq!(said[3..6], ["Successfully contacted all live nodes", "", "UDP does not pass, but TCP does, to:"]);
+    assert_eq!(
+        said[3..6],
+        ["Successfully contacted all live nodes", "", "These members are reachable over TCP, but not over UDP:"]
+    );
     assert_eq!((&*said[6], &*said[said.len() - 1]), ("\td (127.0.0.4:7946)", "exit 0"), "{said:#?}");
 }
 
@@ -31,7 +34,11 @@ fn blocked_udp_is_reported() {
 #[ignore = "namespaces: needs a network namespace, iproute2 and nft"]
 fn a_small_mtu_is_reported() {
     let said = with_rule("meta l4proto udp meta length gt 1280 drop", "");
-    assert_eq!(said[5..7], ["Long datagrams do not pass to:", "\td (127.0.0.4:7946): 1252 bytes pass"], "{said:#?}");
+    assert_eq!(
+        said[5..7],
+        ["Long datagrams do not reach these members:", "\td (127.0.0.4:7946): 1252 bytes pass"],
+        "{said:#?}"
+    );
     assert_eq!(said[said.len() - 1], "exit 0");
 }
 

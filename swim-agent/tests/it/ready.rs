@@ -37,7 +37,8 @@ fn a_seed_says_that_it_waits_for_the_members_of_its_snapshot() {
     let snapshot = directory.write("snapshot", &format!("alive: a {own}\nalive: b {other}\n"));
     let seeds = [own, other].map(|seed| format!("-retry-join={seed}"));
     let a = Agent::start("a", &[&format!("-bind={own}"), &seeds[0], &seeds[1], &format!("-snapshot={snapshot}")]);
-    let said = a.swim_until("ready", &["-timeout=0s"], |said| said.stdout.contains("Its snapshot lists members"));
+    let said =
+        a.swim_until("ready", &["-timeout=0s"], |said| said.stdout.contains("The agent's snapshot lists members"));
     assert!(said.code == Some(1) && said.stdout.contains("Start one of them"), "{said:?}");
     let _b = Agent::start("b", &[&format!("-bind={other}"), &seeds[0], &seeds[1]]);
     assert_eq!(a.swim("ready", &["-timeout=1m"]).code, Some(0));

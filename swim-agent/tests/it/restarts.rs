@@ -55,7 +55,7 @@ fn the_first_retries_are_quick_and_a_lone_agent_warns() {
     early.wait_for_several(2, "retrying in");
     let mut warned = Agent::start("warned", &[&format!("-retry-join={}", reserved()), "-heal-interval=1s"]);
     let _late = start_at(address, "late", &[]);
-    warned.wait_for("None of the seeds answers");
+    warned.wait_for("Could not join any seed (tried 1 address)");
     alive(&early, 2);
 }
 
@@ -176,7 +176,7 @@ fn move_host(flag: &str) {
         spare.wait_for("Join completed");
         spare.signal("INT");
         spare.ended();
-        spare.output.contains("in another cluster than the snapshot")
+        spare.output.contains("not in the snapshot's cluster")
     };
     assert!(!warns(&shop[0]) && !warns(&shop[1]));
     // If its former cluster answered first, the agent would refuse the seed.

@@ -85,7 +85,7 @@ fn mistakes_are_named() {
         ("-config-file",  b"",                                 "EOF: the file is empty"),
         ("-tags-file",    b"",                                 "the file is empty"),
         ("-tags-file",    latin,                               "line 1 is not valid UTF-8: save the file as UTF-8"),
-        ("-tags-file",    b"{'dc': 1}",                        "texts need straight double quotes (\")"),
+        ("-tags-file",    b"{'dc': 1}",                        "strings need straight double quotes (\")"),
         ("-keyring-file", b"\r\n",                             "the file is empty"),
         ("-keyring-file", b"[\"a\", # old\n]",                 "at line 1 column 7: JSON has no comments"),
     ];

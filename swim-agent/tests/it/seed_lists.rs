@@ -16,7 +16,7 @@ fn lists_are_followed() {
         let mut agent = Agent::start_in(directory.path(), &flags);
         agent.wait_for("[WARN] agent: Failed to get seeds from -seeds-");
         directory.write("seeds", &format!("# all of us\n<none>\n{}\n{}\n", agent.bind, others[0].bind));
-        agent.wait_for("line 2 has something that is not an address");
+        agent.wait_for("line 2 contains a word that is not an address");
         agent.wait_for("Join completed. Synced with 1 initial agents");
         directory.write("seeds", &format!("localhost:{}", others[1].bind.port()));
         wait_for_alive(&others[1], 3);
@@ -28,7 +28,7 @@ fn failures_are_explained() {
     let table = [
         ("echo 127.0.0.1:1; echo no token >&2; exit 3", "-seeds-command: exit status 3: no token"),
         ("yes", "-seeds-command: more than 16 MiB of output"),
-        ("echo '{\"error\": 1}'", "-seeds-command: line 1 has something that is not an address"),
+        ("echo '{\"error\": 1}'", "-seeds-command: line 1 contains a word that is not an address"),
         ("echo 127.0.0.1:1; sleep 40 &", "Failed to join 127.0.0.1"),
         ("cat", "No address in -seeds-command"),
     ];

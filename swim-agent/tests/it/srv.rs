@@ -250,11 +250,11 @@ fn is_told_and_tried_again(manner: Manner, said: &str) {
     b.wait_for_several(2, &line);
     alive(&b, 1);
     nameserver.change(Manner::Denies);
-    b.wait_for("the service is said not to exist");
+    b.wait_for("the service is not available");
     b.wait_for("[WARN] agent: Join failed: 1 error occurred:");
     // The nameserver now lists only the agent itself. An agent that reaches nobody but itself has not joined a cluster.
     nameserver.change(Manner::Tells { members: vec![b.bind], addresses: true });
-    b.wait_for("nobody but this member");
+    b.wait_for("the name lists only this agent");
     nameserver.change(Manner::Tells { members: vec![b.bind, a.bind], addresses: true });
     b.wait_for("[INFO] agent: Join completed. Synced with 1 initial agents");
     alive(&a, 2);
@@ -419,7 +419,7 @@ fn an_agent_on_all_interfaces_does_not_join_itself() {
     let mut a = Agent::start_at("0.0.0.0", "a", &flags);
     let own = [[127, 0, 0, 1], [127, 0, 1, 1], [10, 9, 8, 7]].map(|ip| SocketAddr::from((ip, a.bind.port())));
     nameserver.change(Manner::Tells { members: own.to_vec(), addresses: true });
-    a.wait_for("nobody but this member");
+    a.wait_for("the name lists only this agent");
     let b = Agent::start_at("127.0.0.2", "b", &[]);
     nameserver.change(Manner::Tells { members: [&own[..], &[b.bind]].concat(), addresses: true });
     a.wait_for("[INFO] agent: Join completed. Synced with 1 initial agents");

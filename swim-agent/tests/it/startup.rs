@@ -29,6 +29,7 @@ fn without_digits(text: &str) -> String {
 }
 
 /// In every captured run in which Serf's agent failed to start, our agent prints the same messages, word for word.
+/// For a port that is in use, it adds a line of advice.
 #[test]
 fn messages_as_captured() {
     let directory = Directory::new("captured");
@@ -61,7 +62,13 @@ fn messages_as_captured() {
             if is_keyring { support::run(serf_command(&arguments)) } else { swim(&arguments) }.without_waiting();
         let (bind, rpc) =
             (banner(&found.stdout, "Bind addr").unwrap_or(&bind), banner(&found.stdout, "RPC addr").unwrap_or(&rpc));
-        let expected = swap(run["stdout"].as_str().unwrap(), bind, rpc);
+        let mut expected = swap(run["stdout"].as_str().unwrap(), bind, rpc);
+        for (case, user, flag) in [("addr_in_use", &bind_user, "-bind"), ("rpc_in_use", &rpc_user, "-rpc-addr")] {
+            if name == case {
+                let port = user.local_addr().unwrap().port();
+                expected += &format!("Port {port} is in use. Stop the other agent, or change {flag}\n");
+            }
+        }
         assert_eq!((found.code, &*found.stderr), (Some(1), run["stderr"].as_str().unwrap()), "{name}: {found:?}");
         if expected.ends_with('\n') {
             assert_eq!(found.stdout, expected, "{name}");
@@ -85,9 +92,9 @@ fn messages_of_our_own() {
     #[rustfmt::skip]
     let table: [(&[&str], &str); 15] = [
         (&["-rpc-addr=unix:"],                  "==> Invalid RPC address: address unix:: missing path of the socket\n"),
-        (&["-dns-server=localhost"],            "==> Invalid DNS server: 'localhost' is no IP address, with or without a port\n"),
-        (&["-dns-server=127.0.0.1:0"],          "==> Invalid DNS server: '127.0.0.1:0' is no IP address, with or without a port\n"),
-        (&["-dns-server=::1", "-dns-server=::2", "-dns-server=::3", "-dns-server=::4"], "==> Invalid DNS server: '::4' is one too many: no more than 3 are asked\n"),
+        (&["-dns-server=localhost"],            "==> Invalid DNS server: 'localhost' is not an IP address with an optional port\n"),
+        (&["-dns-server=127.0.0.1:0"],          "==> Invalid DNS server: '127.0.0.1:0' is not an IP address with an optional port\n"),
+        (&["-dns-server=::1", "-dns-server=::2", "-dns-server=::3", "-dns-server=::4"], "==> Invalid DNS server: '::4' exceeds the limit of 3 nameservers\n"),
         (&["-mdns-iface=lo"],                   "==> mDNS interface specified without enabling mDNS discovery\n"),
         (&["-discover=x", "-mdns-iface=nope0"], "==> Invalid mDNS network interface: route ip+net: no such network interface\n"),
         (&["-discover=x", "-iface=nope0"],      "==> Invalid network interface: route ip+net: no such network interface\n"),
@@ -95,7 +102,7 @@ fn messages_of_our_own() {
         (&["-discover=x..y"],                   "==> Invalid mDNS configuration: 'x..y' cannot be the name of a cluster"),
         (&["-log-format=x"],                    "==> Invalid log format: x. Valid log formats are: [text json]\n"),
         (&["-metrics-addr=127.0.0.1"],          "==> Invalid metrics address: '127.0.0.1' has no port\n"),
-        (&["-dev", "-metrics-addr=0.0.0.0:1"],  "==> -dev keeps to the loopback interface: -metrics-addr=0.0.0.0:1 does not fit"),
+        (&["-dev", "-metrics-addr=0.0.0.0:1"],  "==> -dev allows only loopback addresses, not -metrics-addr=0.0.0.0:1."),
         (&[&in_use],                            "==> Starting Serf agent...\n==> Error starting metrics listener: listen tcp 127.0.0.1:"),
         (&["-config-file", &names],             "==> Starting Serf agent...\n==> Failed to start the Serf agent: Error creating Serf: Node name contains characters other than letters, digits, dashes and dots: 'a b'\n"),
         (&["-config-file", &facility],          "==> Syslog setup failed: invalid syslog facility: x\n"),
@@ -183,13 +190,13 @@ fn dev_helps_with_ports_in_use() {
     let taken = user.local_addr().unwrap();
     let bind = swim(&["agent", "-dev", &format!("-bind={taken}"), "-rpc-addr=127.0.0.1:0"]);
     assert_eq!(bind.code, Some(1));
-    assert!(bind.stdout.contains("address already in use (another agent, perhaps? Choose other ports"), "{bind:?}");
+    assert!(bind.stdout.contains("is in use. Stop the other agent, or change -bind"), "{bind:?}");
     let rpc = swim(&["agent", "-dev", "-bind=127.0.0.1:0", &format!("-rpc-addr={taken}")]);
     assert_eq!(rpc.code, Some(1));
-    assert!(rpc.stdout.contains("address already in use (another agent, perhaps? Choose other ports"), "{rpc:?}");
+    assert!(rpc.stdout.contains("is in use. Stop the other agent, or change -rpc-addr"), "{rpc:?}");
     let elsewhere = swim(&["agent", "-dev", "-bind=10.1.2.3"]);
     assert_eq!(elsewhere.code, Some(1));
-    assert!(elsewhere.stdout.contains("-dev keeps to the loopback interface"), "{elsewhere:?}");
+    assert!(elsewhere.stdout.contains("-dev allows only loopback addresses"), "{elsewhere:?}");
 }
 
 /// If a start fails after the agent has opened ports, the agent closes them.

@@ -20,7 +20,7 @@ echo '{"allowed_networks": ["10.0.0.0/8", "203.0.113.0/24"]}' >allowed.json
 agent closed -bind=10.0.0.1 -metrics-addr=10.0.0.1:9100
 agent allowing -bind=10.0.0.2 -config-file=allowed.json
 agent far -bind=203.0.113.7
-until_said far 'so it is open'
+until_said far 'so every host that reaches it can control'
 "$swim" join -rpc-addr="unix:$PWD/far" 10.0.0.1 2>&1 | grep -o 'the log of that agent'
 until_said closed 'ignored a public address.*allowed_networks'
 curl -s 10.0.0.1:9100/metrics | grep -o '^swim_strangers_ignored_total [1-9]' | cut -d' ' -f1

@@ -110,6 +110,6 @@ fn silence_is_seen() {
 fn the_problem_of_an_election_is_seen() {
     let a = Agent::start_with_snapshot("a", &["-election=cron:1"]);
     let _b = Agent::start_with_snapshot("b", &["-election=cron:1", &format!("-join={}", a.bind)]);
-    a.swim_until("leader", &["cron"], |said| said.stderr.contains("two may lead in a partition"));
+    a.swim_until("leader", &["cron"], |said| said.stderr.contains("a partition may have two leaders"));
     top(&a.rpc).wait_for("partition");
 }

@@ -101,7 +101,7 @@ fn what_is_no_socket_is_left_alone() {
     let precious = directory.write("precious", "gold");
     let left_alone = || {
         let said = refused(&flag);
-        assert!(said.contains("something that is no socket is there, and is left alone"), "{said}");
+        assert!(said.contains("the path exists and is not a socket"), "{said}");
     };
     fs::write(&path, "gold").unwrap();
     left_alone();

@@ -50,7 +50,7 @@ fn arguments_are_read_as_settings() {
         let said = swim(&[&["validate", "-bind=127.0.0.1"], arguments].concat());
         assert!(said.code == Some(0) && said.stderr.contains(warning), "{said:?}");
     };
-    passes_with(&[path], "no file called *.json");
+    passes_with(&[path], "contains no *.json file");
     assert_eq!(swim(&["validate", "-bind=127.0.0.1", &directory.write("good.json", "{}")]).stderr, "");
     let strays: [&[&str]; 4] = [
         &[path, "-node=a"],
@@ -81,13 +81,13 @@ fn it_warns_of_what_would_not_work_on_this_host() {
         ("-record=text/trace",          "not a directory"),
         ("-record=text",                "is not a recording"),
         ("-rpc-addr=unix:typo/rpc",     "typo: no such file"),
-        ("-rpc-addr=unix:text",         "no socket"),
+        ("-rpc-addr=unix:text",         "not a socket"),
         (&long,                         "too long"),
         ("-bind=203.0.113.9",           "203.0.113.9:7946: no interface"),
         ("-bind=[fe80::1]",             "link-local"),
         ("-rpc-addr=203.0.113.9",       "203.0.113.9:7373: no interface"),
-        ("-metrics-addr=0.0.0.0:7373",  "-rpc-addr has the same port"),
-        ("-rpc-addr=127.0.0.1:7946",    "-bind has the same port"),
+        ("-metrics-addr=0.0.0.0:7373",  "-rpc-addr uses the same port"),
+        ("-rpc-addr=127.0.0.1:7946",    "-bind uses the same port"),
         ("-advertise=203.0.113.0/24",   "203.0.113.0/24"),
         ("-join=127.0.0.1:x",           "port is not a number"),
         ("-retry-join=a b",             "not a host name"),

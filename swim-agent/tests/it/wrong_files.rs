@@ -23,11 +23,11 @@ fn files_of_another_kind_stay_as_they_are() {
     for (name, text) in [("keyring", KEYRING), ("table", &table), ("defaults", "# OPTIONS=-v\n")] {
         let path = directory.write(name, text);
         for (flag, expected) in [
-            ("-snapshot=", "not a snapshot, and left alone"),
+            ("-snapshot=", "not a snapshot, so it was not overwritten"),
             ("-record=", "exists, and is not a recording"),
             ("-tags-file=", "Failed to decode tags file"),
             ("-values-file=", "Failed to decode values file"),
-            ("-rpc-addr=unix:", "something that is no socket is there"),
+            ("-rpc-addr=unix:", "the path exists and is not a socket"),
         ] {
             let said = refusal(&directory, &[&format!("{flag}{name}")]);
             assert!(said.contains(expected), "{said}");

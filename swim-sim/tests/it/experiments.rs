@@ -218,11 +218,11 @@ fn the_program_keeps_what_it_found() {
 
     for (arguments, complaint) in [
         (&["run", "nothing"][..], "there is no experiment \"nothing\""),
-        (&["convergence", "--nodes", "2", "--failed", "90"], "if 90 % of 2 members have failed, none is left"),
+        (&["convergence", "--nodes", "2", "--failed", "90"], "if 90 % of 2 members have failed, no member is left"),
         (&["run", "loss", "--fraction", "0"], "expected a number above 0"),
         (&["run", "loss", "--modes", "raft"], "expected one of: SWIM"),
         (&["report", "/does/not/exist"], "/does/not/exist"),
-        (&["report", csv.as_str()], "not results of an experiment"),
+        (&["report", csv.as_str()], "does not contain the results of an experiment"),
         (&["convergence", "--loss", "95"], "expected a percentage from 0 to 90"),
     ] {
         let (code, _, said) = swim_sim(arguments);

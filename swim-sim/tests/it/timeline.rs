@@ -154,7 +154,7 @@ fn an_explanation_says_what_its_recordings_show() {
     let bystander = ["a", "b"].into_iter().find(|name| *name != accuser).unwrap();
     let partial = &objects(&directory, &[bystander], &["--why=d"])[0];
     assert_eq!((&partial["cause"], &partial["accuser"]), (&"not_receiving".into(), &whole["accuser"]), "{partial}");
-    assert!(partial["details"]["its_recording"].as_str().unwrap().starts_with("was not given"), "{partial}");
+    assert!(partial["details"]["its_recording"].as_str().unwrap().starts_with("not available"), "{partial}");
     assert_eq!(objects(&directory, &[accuser, "d"], &["--why=d"])[0]["cause"], "not_receiving");
     // The member that heard nothing has declared all others failed.
     let reverse = &objects(&directory, &NAMES, &["--why=a"])[0];
@@ -165,7 +165,7 @@ fn an_explanation_says_what_its_recordings_show() {
         (&["--why=d", "--to=5"], "as failed in this time\n"),
         (&["--from=9", "--to=5"], "--from is later than --to"),
         (&["--from=noon"], "expected seconds since the start"),
-        (&["--dump"], "take one recording"),
+        (&["--dump"], "need exactly one recording"),
         (&["--dump", "--json"], "cannot be used with"),
         (&["--html=b"], "b: this is a recording"),
     ] {
@@ -227,7 +227,7 @@ fn recordings_that_do_not_belong_together() {
     for (files, error) in [
         (&["a", "b", "copy"][..], "copy: a is the same recording"),
         (&["a", "b", "stranger"], "seems to be of another cluster or run"),
-        (&["d"], "no member reports itself"),
+        (&["d"], "a member never reports itself"),
     ] {
         let output = replay(&one, files, &["--why=d"]);
         assert!(!output.status.success() && text(&output.stderr).contains(error), "{files:?}: {output:?}");

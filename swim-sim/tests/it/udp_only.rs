@@ -159,7 +159,10 @@ fn a_joiner_with_another_key_or_label_learns_why_it_is_refused() {
         add_key(config, if config.name == "n2" { 8 } else { 7 });
         config.wire.label = if config.name == "n3" { "other" } else { "ours" }.into();
     });
-    assert_eq!(join_error(&mut net, "n2", "n1").to_string(), "it encrypts with a key that this member lacks");
+    assert_eq!(
+        join_error(&mut net, "n2", "n1").to_string(),
+        "the peer uses a different key, or its answer was damaged"
+    );
     assert_eq!(join_error(&mut net, "n3", "n1"), ExchangeError::Closed);
 }
 

@@ -191,7 +191,7 @@ async fn patterns_and_uris_decide_who_is_a_member() {
     for name in ["", "swim,", "*", "*.", "*.*.example", "a*.example", "a.*.example", "spiffe://", "spiffe://a/*", "a:1"]
     {
         let error = Cluster::start(with("a", Some(files.tls().name(name)))).await.unwrap_err();
-        assert!(error.to_string().contains("no DNS name"), "{name}: {error}");
+        assert!(error.to_string().contains("not a DNS name"), "{name}: {error}");
     }
 }
 
@@ -263,7 +263,7 @@ async fn each_refusal_says_which_side_refused_what() {
     let early = ca.issue_with(|it| it.not_before = date_time_ymd(4000, 1, 1));
     for (identity, by_peer, by_us) in [
         (other.issue(1), "is from a CA that the peer does not know", "is from an unknown CA, or"),
-        (Ca::new("ours").issue(1), "is from a CA that the peer does not know", "is from an unknown CA that"),
+        (Ca::new("ours").issue(1), "is from a CA that the peer does not know", "is from an unknown CA with"),
         (ca.issue_until(in_2001()), "has expired", "expired at 2001-09-09T01:46:40Z"),
         (early, "has expired, or is not valid yet", "is not valid before 4000-01-01"),
         (ca.issue(2), "is revoked", "is revoked"),
@@ -271,10 +271,10 @@ async fn each_refusal_says_which_side_refused_what() {
     ] {
         let bad = member("bad", ca.unchecked(&identity, true)).await;
         let text = refusal(Some(ca.unchecked(&identity, true)), &seed).await;
-        assert!(text.starts_with(&format!("the peer refused our certificate: it {by_peer}")), "{text}");
+        assert!(text.starts_with(&format!("the peer refused this member's certificate: it {by_peer}")), "{text}");
         let text = refusal(Some(files.tls()), &bad).await;
         eventually("the other side learns of it", || bad.tls_stats().unwrap().refusals > 0).await;
-        assert!(text.starts_with(&format!("we refused the peer's certificate: it {by_us}")), "{text}");
+        assert!(text.starts_with(&format!("this member refused the peer's certificate: it {by_us}")), "{text}");
 
         let own = Files::new(&ca, &identity);
         own.write("crl", &ca.revoke(&[2]));
@@ -282,8 +282,8 @@ async fn each_refusal_says_which_side_refused_what() {
         assert!(error.to_string().contains(&format!(": the certificate {by_us}")), "{error}");
     }
     let anonymous = ca.unchecked(&ca.issue(3), false);
-    assert_eq!(refusal(Some(anonymous), &seed).await, "the peer refused us: we have no certificate");
-    assert_eq!(refusal(None, &seed).await, "the peer accepts only TLS, and we have dialled without it");
+    assert_eq!(refusal(Some(anonymous), &seed).await, "the peer refused this member, which sent no certificate");
+    assert_eq!(refusal(None, &seed).await, "the peer accepts only TLS, but this member connected without it");
     let plain: Cluster = start_with(options("plain")).await;
     assert!(refusal(Some(files.tls()), &plain).await.contains("it runs without TLS"));
     let stats = seed.tls_stats().unwrap();
@@ -300,9 +300,9 @@ async fn files_that_cannot_work_are_refused_at_the_start() {
         (vec![("key", ca.issue(2).1)], "key: the key does not belong to the first certificate"),
         (vec![("key", good.0.clone())], "key: it has no private key in PEM format"),
         (vec![("cert", only_server.0), ("key", only_server.1)], "cert: the certificate needs both extended key usages"),
-        (vec![("cert", authority.0), ("key", authority.1)], "cert: the certificate is that of a CA"),
+        (vec![("cert", authority.0), ("key", authority.1)], "cert: the certificate is a CA certificate"),
         (vec![("crl", String::new())], "crl: it has no revocation list"),
-        (vec![("crl", Ca::new("ours").revoke(&[]))], "crl: the certificate cannot be checked with its CA's list"),
+        (vec![("crl", Ca::new("ours").revoke(&[]))], "crl: the certificate cannot be checked against its CA's CRL"),
     ] {
         let files = Files::new(&ca, &good);
         changes.iter().for_each(|(name, text)| files.write(name, text));
@@ -311,7 +311,7 @@ async fn files_that_cannot_work_are_refused_at_the_start() {
     }
     let files = Files::new(&ca, &good);
     let error = Cluster::start(with("a", Some(files.tls().name("10.0.0.1")))).await.unwrap_err();
-    assert_eq!(error.to_string(), r#"cannot use TLS: the cluster name "10.0.0.1" is no DNS name"#);
+    assert_eq!(error.to_string(), r#"cannot use TLS: the cluster name "10.0.0.1" is not a DNS name"#);
     let mut options = with("a", Some(files.tls().mode(TlsMode::Accept)));
     options.config.wire.codec = swim_tokio::swim_core::Codec::Serf;
     assert!(matches!(Cluster::start(options).await, Err(StartError::Tls(_))));
@@ -327,7 +327,7 @@ async fn a_revoked_ca_in_the_bundle_is_no_anchor() {
     meet(&a, &member("b", joiner.clone()).await).await;
     files.write("crl", &root.revoke(&[7]));
     a.reload_tls().await.unwrap();
-    assert!(refusal(Some(joiner), &a).await.starts_with("the peer refused our certificate"));
+    assert!(refusal(Some(joiner), &a).await.starts_with("the peer refused this member's certificate"));
 }
 
 #[tokio::test]
@@ -438,7 +438,7 @@ async fn a_bad_file_keeps_its_content_and_holds_back_no_other() {
 
     fs::remove_file(files.0.path().join("crl")).unwrap();
     a.reload_tls().await.unwrap_err();
-    assert_eq!(refusal(Some(of_b.tls()), &a).await, "the peer refused our certificate: it is revoked");
+    assert_eq!(refusal(Some(of_b.tls()), &a).await, "the peer refused this member's certificate: it is revoked");
     of_b.show(&ca.issue(3));
     meet(&a, &member("c", of_b.tls()).await).await;
     assert!(a.tls_stats().unwrap().reload_errors >= 3);

@@ -47,19 +47,19 @@ fn a_refusal_changes_no_file() {
     };
     let ca = authority(&["a"]);
     ca.write("web.pem", "somebody else's");
-    refuses(&ca, &["b", "a"], "it exists; -renew replaces it");
-    refuses(&ca, &["web"], "it exists, and is not from this CA");
-    refuses(&ca, &["-renew", "web"], "web has no certificate of this CA");
-    refuses(&ca, &["-revoke", "a", "b"], "b has no certificate of this CA");
+    refuses(&ca, &["b", "a"], "the file already exists. Use -renew to replace it");
+    refuses(&ca, &["web"], "the file already exists, and is not from this CA");
+    refuses(&ca, &["-renew", "web"], "web has no certificate from this CA");
+    refuses(&ca, &["-revoke", "a", "b"], "b has no certificate from this CA");
     refuses(&ca, &["../b"], "must have 1 to 64 letters");
     refuses(&ca, &["b", "-renew"], "must come before the arguments");
-    refuses(&ca, &["CA"], "would have the names of others");
+    refuses(&ca, &["CA"], "is reserved");
     refuses(&ca, &["-days=0", "b"], "from 1 to 3650");
-    refuses(&ca, &["-name=a b", "b"], "is no DNS name");
+    refuses(&ca, &["-name=a b", "b"], "is not a valid DNS name");
     ca.write("index.txt", "swim-tls 1 swim\nissued\n");
     refuses(&ca, &["b"], "line 2 is damaged");
     ca.write("ca.pem", &content(&authority(&["a"]))["ca.pem"]);
-    refuses(&ca, &["b"], "this command has not made the CA");
+    refuses(&ca, &["b"], "another tool created this CA");
 
     let other = Directory::new("other");
     refuses(&other, &["-revoke", "a"], "there is no CA in");

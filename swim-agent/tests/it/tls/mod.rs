@@ -163,8 +163,8 @@ fn life(count: usize) {
         agent.wait_for(&format!("EventMemberFailed: {}", revoked.name));
     }
     let back = revoked.swim("join", &[&agents[0].bind.to_string()]).stdout;
-    assert!(back.contains("TLS: the peer refused our certificate: it is revoked"), "{back}");
-    agents[0].wait_for("we refused the peer's certificate: it is revoked");
+    assert!(back.contains("TLS: the peer refused this member's certificate: it is revoked"), "{back}");
+    agents[0].wait_for("this member refused the peer's certificate: it is revoked");
     works(&mut agents, "revoked");
 
     drop(agents.pop());
@@ -218,14 +218,14 @@ fn both_sides_log_a_peer_without_tls() {
     let ca = authority(&["a"]);
     let (mut secure, mut plain) = (agent("a", &flags(ca.path(), "a"), &[]), agent("b", &[], &[]));
     assert!(plain.swim("join", &[&secure.bind.to_string()]).stdout.contains("TLS: the peer accepts only TLS"));
-    secure.wait_for("failed: we refused a peer without TLS");
+    secure.wait_for("failed: this member refused a peer without TLS");
     assert!(secure.swim("join", &[&plain.bind.to_string()]).stdout.contains("it runs without TLS"));
-    plain.wait_for("failed: we refused a peer that uses TLS, because we have none");
-    secure.wait_for(&format!("TLS connection to {} failed: the peer has closed", plain.bind));
+    plain.wait_for("failed: the peer uses TLS, but this member does not");
+    secure.wait_for(&format!("TLS connection to {} failed: the peer closed", plain.bind));
 
     ca.write("a.pem", "");
     secure.signal("HUP");
-    secure.wait_for("its earlier content stays in use: certificate file");
+    secure.wait_for("its previous content stays in use: certificate file");
     assert!(metric(&secure, "swim_tls_reload_errors_total") >= 1.0);
 }
 

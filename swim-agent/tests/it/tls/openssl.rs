@@ -70,7 +70,7 @@ fn its_files_work() {
 
     for (flag, file, expected) in [
         ("key", "locked-key.pem", "the key is encrypted"),
-        ("key", "p521-key.pem", "none of RSA with 2048 to 4096 bits"),
+        ("key", "p521-key.pem", "use RSA with 2048 to 4096 bits"),
         ("cert", "unnamed.pem", "lacks the cluster name 'swim'"),
     ] {
         let mut arguments = flags(directory.path(), "pkcs8");
@@ -102,7 +102,7 @@ fn it_accepts_ours_and_needs_a_certificate() {
     a.members_until(|_| super::metric(&a, "swim_tls_handshakes_total") == 1.0);
     let anonymous = shell(&ca, &format!("{client} -ign_eof"));
     assert!(anonymous.code == Some(1) && anonymous.stderr.contains("alert certificate required"), "{anonymous:?}");
-    a.wait_for("we refused the peer: it has no certificate");
+    a.wait_for("this member refused the peer: it has no certificate");
     assert_eq!(shell(&ca, &format!("{client} -tls1_2 -cert b.pem -key b-key.pem")).code, Some(1));
-    a.wait_for("we refused the peer: it has no TLS version or cipher of ours");
+    a.wait_for("the peer and this member share no TLS version or cipher");
 }
