@@ -53,8 +53,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     tracing_subscriber::fmt::init();
     let path = std::env::args().nth(1).ok_or("name a file with the options")?;
     let text = std::fs::read_to_string(path)?;
-    // Keep only the message, because the whole error quotes the file, with the key.
-    let options: Options = toml::from_str(&text).map_err(|error| error.message().to_owned())?;
+    let options = Options::parse(&text, toml::from_str)?;
 
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     let stop = async {
