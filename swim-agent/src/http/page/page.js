@@ -82,13 +82,16 @@ const orders = {
   rtt: (a, b) => (b.rtt_ms ?? -1) - (a.rtt_ms ?? -1),
 };
 
-/** Whether a member, or a member's change, contains every word of the search. A `key=value` must be a whole tag. */
+/**
+ * Whether a member, or a member's change, contains every word of the search. Case is ignored, except that a `key=value`
+ * must equal a whole tag.
+ */
 function isSought({ name, addr, shown, zone, tags = {} }) {
-  const pairs = Object.entries(tags).map((tag) => tag.join("=").toLowerCase());
+  const pairs = Object.entries(tags).map((tag) => tag.join("="));
   const fields = [name, addr, shown, zone].join("\n").toLowerCase();
   // A tag may contain spaces, so take the matching tags out of the search before splitting it into words.
-  const rest = pairs.reduce((text, pair) => text.replaceAll(` ${pair} `, " "), ` ${search.value.toLowerCase()} `);
-  const isInTag = (word) => !/.=./.test(word) && pairs.some((pair) => pair.includes(word));
+  const rest = pairs.reduce((text, pair) => text.replaceAll(` ${pair} `, " "), ` ${search.value} `).toLowerCase();
+  const isInTag = (word) => !/.=./.test(word) && pairs.some((pair) => pair.toLowerCase().includes(word));
   return rest.split(/\s+/).every((word) => fields.includes(word) || isInTag(word));
 }
 
