@@ -104,7 +104,7 @@ elif [[ $mode == journal ]]; then
     sleep 7
     on a bash -c "$(declare -f flood); flood"
     on b "$programs/swim" info | grep event_time
-    causes+=('d:it and its accuser had different keys')
+    causes+=('d:it and its accuser had different keys, or packets between them were damaged')
 fi
 if [[ $mode != record ]]; then
     for name in a b c d e f; do on $name "$programs/swim" record $name.trace; done

@@ -67,7 +67,7 @@ play_docker() {
     rm key
     on 2 follow 'keygen > key)'
     run_agent 2
-    within 30 says 'a key that this member lacks' on 2 docker exec swim swim ready -timeout=1s
+    within 30 says 'the peer uses a different key' on 2 docker exec swim swim ready -timeout=1s
     first_host_lists '2 alive 1 left'
 
     for host in 1 2 3; do

@@ -34,10 +34,10 @@ roll_out_wrong_key() {
     local right commands
     right=$(<keyring)
     write_keyring "$(swim keygen)"
-    # The manual's last command would wait for ever.
+    # The manual's last command would wait forever.
     commands=$(block 'kubectl replace' | grep -v 'rollout status')
     quietly bash -e -o pipefail -c "$commands"
-    within 90 says 'a key that this member lacks' kubectl exec swim-2 -- swim ready -timeout=1s
+    within 90 says 'the peer uses a different key' kubectl exec swim-2 -- swim ready -timeout=1s
     # The probe runs every 10 s.
     sleep 15
     local status
