@@ -25,6 +25,7 @@ BY_CHANCE = {
     "seeds_unreachable",
     "Script slow execution exceeding",
     "this member has stood still",
+    "this member was paused or",
 }
 
 
