@@ -21,11 +21,11 @@ BY_CHANCE = {
     "exchange_failed",
     "isolated",
     "lines_held_back",
+    "member_paused",
     "refuted",
     "seeds_unreachable",
     "Script slow execution exceeding",
     "this member has stood still",
-    "this member was paused or",
 }
 
 
