@@ -92,16 +92,23 @@ impl Nameservers {
     pub(crate) async fn services(&mut self, name: &str) -> Result<Vec<Service>, LookupError> {
         let name = Name::from_str_relaxed(name).map_err(|_| LookupError::NotAName)?;
         let mut failure: Option<LookupError> = None;
-        for name in self.candidates(name) {
-            let (silent, found) = self.ask(|resolver| resolver.srv_lookup(name.clone())).await;
-            // Only silent nameservers lose their place. One that has refused this name may know the next.
-            self.resolvers.rotate_left(silent);
-            match found {
-                Ok(found) => return Ok(services(&found)),
-                // The first error counts: a nameserver may refuse all questions about the other domains. But a name
-                // whose lookup is disrupted may exist.
-                Err(error) => failure = failure.filter(|first| first.is_outage() || !error.is_outage()).or(Some(error)),
-            }
+        for candidate in self.candidates(name.clone()) {
+            let (silent, found) = self.ask(|resolver| resolver.srv_lookup(candidate.clone())).await;
+            let error = match found {
+                Ok(found) => {
+                    // Do not wait for silent nameservers again for each target. Until now they have kept their place,
+                    // because one that is silent about a public name may know the private one.
+                    self.resolvers.rotate_left(silent);
+                    return Ok(services(&found));
+                }
+                Err(error) if error.is_outage() && candidate.num_labels() > name.num_labels() => {
+                    LookupError::Searched(candidate.to_ascii(), Box::new(error))
+                }
+                Err(error) => error,
+            };
+            // The first error counts: a nameserver may refuse all questions about the other domains. But a name whose
+            // lookup is disrupted may exist.
+            failure = failure.filter(|first| first.is_outage() || !error.is_outage()).or(Some(error));
         }
         Err(failure.unwrap_or(LookupError::NotAName))
     }
@@ -192,6 +199,9 @@ pub(crate) enum LookupError {
     NoServer,
     #[error(" on {0}: {1}")]
     At(SocketAddr, Fault),
+    /// An outage that concerns the name in a search domain.
+    #[error(" as {0}{1}")]
+    Searched(String, Box<Self>),
 }
 
 impl LookupError {

@@ -143,12 +143,15 @@ async fn the_order_of_the_nameservers_counts() {
 
 #[tokio::test]
 async fn a_public_nameserver_does_not_deny_a_private_name() {
-    let private: Answer = |query, _| match &*query.queries[0].name().to_ascii() {
-        "_serf._tcp.web.corp." => reply(query, 1),
-        _ => error(query, ResponseCode::Refused),
-    };
-    let mut both = nameservers(&[private, |query, _| error(query, ResponseCode::NXDomain)], &["corp"]).await;
-    assert_eq!(both.services("_serf._tcp.web").await.unwrap().len(), 1);
+    fn private(query: &Message) -> Option<Vec<u8>> {
+        reply(query, 1).filter(|_| *query.queries[0].name() == name("_serf._tcp.web.corp."))
+    }
+    let first: [Answer; 2] =
+        [|query, _| private(query), |query, _| private(query).or_else(|| error(query, ResponseCode::Refused))];
+    for first in first {
+        let mut both = nameservers(&[first, |query, _| error(query, ResponseCode::NXDomain)], &["corp"]).await;
+        assert_eq!(both.services("_serf._tcp.web").await.unwrap().len(), 1);
+    }
 }
 
 #[tokio::test]
@@ -182,6 +185,8 @@ async fn a_failure_within_a_search_is_no_absence() {
         let error = nameservers(&[answer], &["corp"]).await.services(LONG).await.unwrap_err();
         assert_eq!(error.is_absence(), is_absence, "{error}");
     }
+    let error = nameservers(&[fails_later], &["corp"]).await.services(LONG).await.unwrap_err();
+    assert!(error.to_string().starts_with(&format!(" as {LONG}.corp. on ")), "{error}");
     let mut both = nameservers(&[fails, |query, _| reply(query, 1)], &["corp"]).await;
     assert_eq!(both.services(LONG).await.unwrap().len(), 1);
 }
