@@ -68,7 +68,7 @@ impl Parsed {
             let value = match (flag.kind, value) {
                 (Kind::Bool, None) => "true".to_owned(),
                 (Kind::Text | Kind::Int | Kind::Duration, None) => {
-                    arguments.next().filter(|next| !is_secret_flag(next)).ok_or(FlagError::NoValue(flag.name))?.clone()
+                    arguments.next().filter(|next| !is_flag(flags, next)).ok_or(FlagError::NoValue(flag.name))?.clone()
                 }
                 (_, Some(value)) => value,
             };
@@ -134,11 +134,11 @@ impl Parsed {
     }
 }
 
-/// Whether an argument is a flag that takes a key or a token. In `-node $UNSET -encrypt=KEY`, Go takes that flag as the
-/// value of `-node`, which would publish the key and turn encryption off.
-fn is_secret_flag(argument: &str) -> bool {
+/// Whether an argument is one of the `flags`. In `-node $UNSET -encrypt=KEY`, Go takes the second flag as the value of
+/// `-node`, which would publish the key and turn encryption off.
+fn is_flag(flags: &[Flag], argument: &str) -> bool {
     let name = argument.strip_prefix('-').and_then(|flag| flag.trim_start_matches('-').split('=').next());
-    matches!(name, Some("encrypt" | "rpc-auth" | "install" | "use" | "remove"))
+    flags.iter().any(|flag| Some(flag.name) == name)
 }
 
 pub(crate) fn bool_value(text: &str) -> Option<bool> {
@@ -226,7 +226,7 @@ mod tests {
             (&["-on", "false"],             &["on=true"],               &["false"]), // booleans take no separate value
             (&["-text=a"],                  &["text=a"],                &[]),
             (&["--text", "a"],              &["text=a"],                &[]),
-            (&["-text", "-on"],             &["text=-on"],              &[]),        // a value may look like a flag
+            (&["-text", "-x"],              &["text=-x"],               &[]),        // a value may look like a flag
             (&["-text=a=b", "-text="],      &["text=a=b", "text="],     &[]),
             (&["-n", "-5"],                 &["n=-5"],                  &[]),
             (&["x", "-on"],                 &[],                        &["x", "-on"]),

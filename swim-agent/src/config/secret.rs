@@ -75,13 +75,14 @@ mod tests {
     #[test]
     fn errors_of_flags_show_no_secret() {
         #[rustfmt::skip]
-        let table: [(&[&str], &str); 8] = [
+        let table: [(&[&str], &str); 9] = [
             (&["---encrypt=KEY"],            "bad flag syntax: ---encrypt=..."),
             (&["-encrypt KEY"],              "flag provided but not defined: -encrypt ..."),
             (&["-rpc-auth:hush"],            "flag provided but not defined: -rpc-auth:..."),
             (&["-encryptKEY"],               "flag provided but not defined: -(not shown)"),
             (&["-protocol", "-encrypt=KEY"], "flag needs an argument: -protocol"),
             (&["-node", "--encrypt", "KEY"], "flag needs an argument: -node"),
+            (&["-node", "-keyring-file=k"],  "flag needs an argument: -node"),
             (&["-protocol=KEY"],             "invalid value \"(not shown)\" for flag -protocol: parse error"),
             (&["-rejoin=KEY"],               "invalid boolean value \"(not shown)\" for -rejoin: parse error"),
         ];
