@@ -19,7 +19,8 @@ pub(crate) struct Conventions {
     pub(crate) filters_match_parts: bool,
     /// Whether a reload replaces all tags, including those that were set over RPC.
     pub(crate) reload_replaces_tags: bool,
-    /// Whether the errors for an unusable keyring and an invalid filter have Serf's words, which omit the cause.
+    /// Whether the errors for an unusable keyring, an invalid filter, a mistyped command or flag and a failed request
+    /// have only Serf's words, which omit the cause and the advice.
     pub(crate) has_terse_errors: bool,
 }
 

@@ -13,6 +13,7 @@ use crate::agent::plan::{Launch, Plan};
 use crate::config::file;
 use crate::discovery::list::List;
 use crate::discovery::srv::is_service;
+use crate::handle::loopback::may_be_local;
 use crate::io_text::io_text;
 use crate::platform::{check_socket_path, check_writable, is_port_privileged};
 use crate::printable::printable;
@@ -99,19 +100,6 @@ fn fault_of(address: SocketAddr) -> Option<&'static str> {
     } else {
         None
     }
-}
-
-fn may_be_local(ip: IpAddr) -> bool {
-    // Linux has all of 127.0.0.0/8, and the list of interfaces leaves out link-local addresses.
-    let is_unlisted = match ip {
-        IpAddr::V4(ip) => ip.is_loopback(),
-        IpAddr::V6(ip) => ip.is_unicast_link_local(),
-    };
-    if ip.is_unspecified() || is_unlisted {
-        return true;
-    }
-    let Ok(interfaces) = if_addrs::get_if_addrs() else { return true };
-    interfaces.iter().any(|interface| interface.ip() == ip)
 }
 
 /// Whether only one of two listeners can have its address. `[::]` also listens on IPv4.

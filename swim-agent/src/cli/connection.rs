@@ -22,8 +22,7 @@ pub(crate) const RPC_AUTH: Flag = Flag {
 
 /// Connects to the agent whose address is given by a flag, by the environment, or by default.
 pub(crate) fn connect(parsed: &Parsed) -> Result<Client<Box<dyn Stream>>, Failure> {
-    Client::connect(&address(parsed), &token(parsed))
-        .map_err(|error| Failure::Message(format!("Error connecting to Serf agent: {error}")))
+    Client::connect(&address(parsed), &token(parsed)).map_err(Failure::of_request("connecting to Serf agent"))
 }
 
 /// The address of the agent: from the flag, from the environment variable, or the default.

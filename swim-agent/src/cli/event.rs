@@ -48,7 +48,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let json = wants_json(parsed)?;
     let coalesce = parsed.choice("coalesce").unwrap_or(Conventions::current().coalesces_events);
     let sent = connect(parsed)?.event(name, payload, coalesce);
-    sent.map_err(|error| Failure::Message(format!("Error sending event: {error}")))?;
+    sent.map_err(Failure::of_request("sending event"))?;
     let result = serde_json::json!({ "name": name, "coalesce": coalesce });
     report(json, &result, &format!("Event '{}' dispatched! Coalescing enabled: {coalesce}", shown(name)))?;
     Ok(ExitCode::SUCCESS)

@@ -41,7 +41,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let json = wants_json(parsed)?;
     let prune = parsed.is_on("prune");
     let mut client = connect(parsed)?;
-    let failed = |error| Failure::Message(format!("Error force leaving: {error}"));
+    let failed = Failure::of_request("force leaving");
     // Get the list of members before the change, to see whether `name` is in it: afterwards, a pruned member is no
     // longer listed.
     let members = client.members_filtered(&BTreeMap::new(), "", "").map_err(failed)?;

@@ -63,7 +63,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
 
     let member = parsed.text("member").unwrap_or_default();
     let values = connect(parsed)?.values(member);
-    let values = values.map_err(|error| Failure::Message(format!("Error getting values: {error}")))?;
+    let values = values.map_err(Failure::of_request("getting values"))?;
     let missing = |key: &str| Failure::Message(format!("No value with the key '{}'", shown(key)));
     let value = key.map(|key| values.get(key).ok_or_else(|| missing(key))).transpose()?;
     if json {

@@ -24,7 +24,7 @@ agent's health score (0 is healthy) and the lengths of its queues.",
 
 fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let stats = connect(parsed)?.stats();
-    let stats = stats.map_err(|error| Failure::Message(format!("Error querying agent: {error}")))?;
+    let stats = stats.map_err(Failure::of_request("querying agent"))?;
     say(&render(parsed.text("format"), &stats, || text(&stats))?);
     Ok(ExitCode::SUCCESS)
 }

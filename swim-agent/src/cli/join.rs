@@ -33,7 +33,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     }
     let json = wants_json(parsed)?;
     let joined = connect(parsed)?.join(&parsed.rest, parsed.is_on("replay"));
-    let reached = joined.map_err(|error| Failure::Message(format!("Error joining the cluster: {error}")))?;
+    let reached = joined.map_err(Failure::of_request("joining the cluster"))?;
     let result = serde_json::json!({ "nodes": reached });
     report(json, &result, &format!("Successfully joined cluster by contacting {reached} nodes."))?;
     Ok(ExitCode::SUCCESS)

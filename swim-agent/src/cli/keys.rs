@@ -127,7 +127,7 @@ fn apply(parsed: &Parsed, change: &Change, key: &str) -> Result<ExitCode, Failur
             Ok(ExitCode::SUCCESS)
         }
         Ok((reply, error)) => failed(&reply, &error),
-        Err(error) => failed(&KeyReply::default(), &error.to_string()),
+        Err(error) => failed(&KeyReply::default(), &format!("{error}{}", error.advice())),
     }
 }
 
@@ -154,7 +154,7 @@ fn list(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let reply = match client.keys("list-keys", None) {
         Ok((reply, error)) if error.is_empty() => reply,
         Ok((reply, error)) => return failed(&reply, &error),
-        Err(error) => return failed(&KeyReply::default(), &error.to_string()),
+        Err(error) => return failed(&KeyReply::default(), &format!("{error}{}", error.advice())),
     };
     if !json {
         say("==> Keys gathered, listing cluster keys...\n");

@@ -58,7 +58,7 @@ fn ask(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let json = wants_json(parsed)?;
     let mut client = connect(parsed)?;
     let lead = client.set_patience(PATIENCE).and_then(|()| client.leader(election));
-    let lead = lead.map_err(|error| Failure::Message(format!("Error asking for the leader: {error}")))?;
+    let lead = lead.map_err(Failure::of_request("asking for the leader"))?;
     let [leader, reason, problem] =
         [lead.leader, lead.reason, lead.problem].map(|text| (!text.is_empty()).then_some(text));
     let (code, text) = match (lead.token, &leader) {

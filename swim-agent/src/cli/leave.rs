@@ -22,7 +22,7 @@ not report a failure.",
 
 fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let json = wants_json(parsed)?;
-    connect(parsed)?.leave().map_err(|error| Failure::Message(format!("Error leaving: {error}")))?;
+    connect(parsed)?.leave().map_err(Failure::of_request("leaving"))?;
     report(json, &serde_json::json!({ "left": true }), "Graceful leave complete")?;
     Ok(ExitCode::SUCCESS)
 }

@@ -47,11 +47,13 @@ use std::borrow::Cow;
 use std::io::{IsTerminal, Write, stderr};
 use std::process::ExitCode;
 
-use crate::config::flags::{self, Flag, Parsed};
+use crate::config::flags::{self, Flag, FlagError, Parsed, nearest};
+use crate::config::secret::quotable_name;
 use output::say;
 
 use crate::printable::{printable_lines, shown, shown_lines};
-use crate::program;
+use crate::program::{self, Conventions};
+use crate::rpc::client::ClientError;
 
 /// One sub-command.
 pub(crate) struct Command {
@@ -87,6 +89,20 @@ pub(crate) enum Failure {
     Message(String),
     /// Wrong arguments. The command's help is printed after the text, or alone if the text is empty.
     Usage(&'static str),
+}
+
+impl Failure {
+    /// Describes a request to the agent that failed while the command was `doing` something.
+    fn of_request(doing: &'static str) -> impl Fn(ClientError) -> Self + Copy {
+        move |error| Self::Message(format!("Error {doing}: {error}")).with_advice(&error)
+    }
+
+    fn with_advice(self, error: &ClientError) -> Self {
+        match self {
+            Self::Message(text) => Self::Message(text + error.advice()),
+            Self::Usage(_) => self,
+        }
+    }
 }
 
 const COMMANDS: &[&Command] = &[
@@ -151,8 +167,12 @@ fn dispatch(program: &str, arguments: &[String]) -> ExitCode {
             complain(&commands(program));
             ExitCode::SUCCESS
         }
-        Call::Unknown => {
+        Call::Unknown { name } => {
             complain(&commands(program));
+            if let Some(name) = name {
+                let near = nearest(name, COMMANDS.iter().map(|command| command.name));
+                complain_after_help(&format!("Unknown command '{}'", quotable_name(name)), near);
+            }
             ExitCode::from(127)
         }
         Call::FlagsFirst { command } => {
@@ -174,6 +194,9 @@ fn run(program: &str, command: &Command, arguments: &[String]) -> ExitCode {
         Err(error) => {
             complain(&error.to_string());
             say(&format!("{}{}", command.prefix, help(program, command)));
+            let names = command.flags.iter().map(|flag| flag.name);
+            let near = if let FlagError::Unknown(name) = &error { nearest(name, names) } else { None };
+            complain_after_help(&error.to_string(), near.map(|name| format!("-{name}")).as_deref());
             return ExitCode::FAILURE;
         }
     };
@@ -214,7 +237,7 @@ enum Call<'a> {
     Help { command: Option<&'static Command> },
     Run { command: &'static Command, arguments: &'a [String] },
     FlagsFirst { command: &'static Command },
-    Unknown,
+    Unknown { name: Option<&'a str> },
 }
 
 impl<'a> Call<'a> {
@@ -237,7 +260,7 @@ impl<'a> Call<'a> {
             return match topics.iter().find(|topic| !is_flag(topic)) {
                 None => Self::Help { command: None },
                 Some(topic) => match COMMANDS.iter().copied().find(|command| command.name == topic) {
-                    None => Self::Unknown,
+                    None => Self::Unknown { name: Some(topic) },
                     command => Self::Help { command },
                 },
             };
@@ -249,7 +272,7 @@ impl<'a> Call<'a> {
             (Some(_), Some(command)) if help => Self::Help { command: Some(command) },
             (Some(at), Some(command)) if at > 0 => Self::FlagsFirst { command },
             (Some(at), Some(command)) => Self::Run { command, arguments: &arguments[at + 1..] },
-            (_, None) | (None, _) => Self::Unknown,
+            (_, None) | (None, _) => Self::Unknown { name: at.map(|at| arguments[at].as_str()) },
         }
     }
 }
@@ -282,6 +305,13 @@ fn complain(text: &str) {
     // The text may contain names from the network, so escape control characters.
     let text = if stderr().is_terminal() { printable_lines(text) } else { Cow::from(text) };
     let _ = writeln!(stderr(), "{text}");
+}
+
+/// Prints an error as the last line, where a long help does not hide it, with the `near` name that may be meant.
+fn complain_after_help(error: &str, near: Option<&str>) {
+    if !Conventions::current().has_terse_errors {
+        complain(&near.map_or_else(|| error.to_owned(), |near| format!("{error} (did you mean '{near}'?)")));
+    }
 }
 
 /// Prints a warning to standard error, so that the output for scripts stays as it is.
@@ -317,7 +347,7 @@ mod tests {
             Call::Help { command } => format!("help {}", command.map_or("", |command| command.name)),
             Call::Run { command, arguments } => format!("run {} {}", command.name, arguments.join(" ")),
             Call::FlagsFirst { command } => format!("flags first {}", command.name),
-            Call::Unknown => "unknown".into(),
+            Call::Unknown { .. } => "unknown".into(),
         }
     }
 

@@ -43,10 +43,9 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let as_text = !wants_json(parsed)?;
     let mut client = connect(parsed)?;
     exit_on_interrupt(0, None);
-    let failed =
-        |what: &str, error: &dyn core::fmt::Display| Failure::Message(format!("Error starting {what}: {error}"));
-    client.stream("*").map_err(|error| failed("stream", &error))?;
-    let log = client.monitor(parsed.text("log-level").unwrap_or("INFO")).map_err(|error| failed("monitor", &error))?;
+    client.stream("*").map_err(Failure::of_request("starting stream"))?;
+    let log =
+        client.monitor(parsed.text("log-level").unwrap_or("INFO")).map_err(Failure::of_request("starting monitor"))?;
     let ended = || Failure::Message(ENDED.to_owned());
     loop {
         let (seq, record) = client.record().map_err(|_| ended())?;

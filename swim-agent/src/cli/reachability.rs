@@ -56,13 +56,13 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     };
     let mut client = connect(parsed)?;
     let members = client.members_filtered(&BTreeMap::new(), "", "");
-    let members = members.map_err(|error| Failure::Message(format!("Error getting members: {error}")))?;
+    let members = members.map_err(Failure::of_request("getting members"))?;
     let alive: BTreeSet<_> =
         members.iter().filter(|member| member.status == "alive").map(|member| member.name.clone()).collect();
     tell(&format!("Total members: {}, live members: {}", members.len(), alive.len()));
 
     exit_on_interrupt(1, (!json).then_some("Test interrupted"));
-    let failed = |error| Failure::Message(format!("Error sending query: {error}"));
+    let failed = Failure::of_request("sending query");
     let start = Instant::now();
     client.query(&Query { name: Text::new("_serf_ping"), request_ack: true, ..Query::default() }).map_err(failed)?;
     tell("Starting reachability test...");

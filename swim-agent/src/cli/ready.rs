@@ -57,15 +57,15 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     thread::spawn(move || {
         let ask = || -> Result<(), ClientError> {
             let mut client = Client::connect(&address, &token)?;
-            while sender.send(client.unready(members)?).is_ok() {
+            while sender.send(client.unready(members)?.map(|reason| (reason, ""))).is_ok() {
                 thread::sleep(PAUSE);
             }
             Ok(())
         };
         while let Err(error) = ask() {
             let is_final = matches!(error, ClientError::Refused(_));
-            let action = if matches!(error, ClientError::Dial(_)) { "connect to" } else { "query" };
-            if sender.send(Some(format!("cannot {action} the agent: {error}"))).is_err() || is_final {
+            let action = if matches!(error, ClientError::Dial(..)) { "connect to" } else { "query" };
+            if sender.send(Some((format!("cannot {action} the agent: {error}"), error.advice()))).is_err() || is_final {
                 break;
             }
             thread::sleep(PAUSE);
@@ -75,14 +75,18 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let began = Instant::now();
     let timeout = parsed.duration("timeout").unwrap_or(TIMEOUT);
     let first = answers.recv_timeout(if timeout.is_zero() { TIMEOUT } else { timeout });
-    let mut reason = first.unwrap_or_else(|_| Some("the agent does not answer".into()));
+    let mut reason = first.unwrap_or_else(|_| Some(("the agent does not answer".into(), "")));
     while reason.is_some()
         && let Ok(answer) = answers.recv_timeout(timeout.saturating_sub(began.elapsed()))
     {
         reason = answer;
     }
 
-    let text = reason.as_ref().map_or_else(|| "Ready".into(), |reason| format!("Not ready: {}", shown_lines(reason)));
+    let text = match &reason {
+        None => "Ready".into(),
+        Some((reason, advice)) => format!("Not ready: {}{advice}", shown_lines(reason)),
+    };
+    let reason = reason.map(|(reason, _)| reason);
     report(json, &serde_json::json!({ "ready": reason.is_none(), "reason": reason }), &text)?;
     Ok(if reason.is_none() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -36,8 +36,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         return Err(Failure::Usage("Exactly one file must be specified."));
     };
     let json = wants_json(parsed)?;
-    let fetch =
-        || connect(parsed)?.journal().map_err(|error| Failure::Message(format!("Error fetching the journal: {error}")));
+    let fetch = || connect(parsed)?.journal().map_err(Failure::of_request("fetching the journal"));
     if ["-", "/dev/stdout"].contains(&file.as_str()) {
         // An error must not end up in the file to which the output goes.
         return match fetch().and_then(|journal| print(&journal)) {

@@ -30,7 +30,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let (first, second) = match parsed.rest.as_slice() {
         [first] => {
             let stats = client.stats();
-            let mut stats = stats.map_err(|error| Failure::Message(format!("Error querying agent: {error}")))?;
+            let mut stats = stats.map_err(Failure::of_request("querying agent"))?;
             let own = stats.get_mut("agent").and_then(|agent| agent.remove("name")).unwrap_or_default();
             (first.clone(), own)
         }
@@ -40,7 +40,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
 
     let mut coordinate = |node: &str| {
         let found = client.coordinate(node);
-        let found = found.map_err(|error| Failure::Message(format!("Error getting coordinates: {error}")))?;
+        let found = found.map_err(Failure::of_request("getting coordinates"))?;
         found.ok_or_else(|| Failure::Message(format!("Could not find a coordinate for node {node:?}")))
     };
 

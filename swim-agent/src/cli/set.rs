@@ -58,7 +58,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let lifetime = parsed.text("for").map(lifetime_of).transpose()?;
     let json = wants_json(parsed)?;
     let set = connect(parsed)?.set_value(key, value.as_deref(), lifetime);
-    set.map_err(|error| Failure::Message(format!("Error setting value: {error}")))?;
+    set.map_err(Failure::of_request("setting value"))?;
     let result = serde_json::json!({ "key": key, "deleted": value.is_none() });
     report(
         json,

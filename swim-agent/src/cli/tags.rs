@@ -37,7 +37,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     let json = wants_json(parsed)?;
     let mut client = connect(parsed)?;
     let set = parsed.all("set").map(parse_tag).collect::<Result<BTreeMap<_, _>, _>>().map_err(Failure::Message)?;
-    client.tags(&set, &delete).map_err(|error| Failure::Message(format!("Error setting tags: {error}")))?;
+    client.tags(&set, &delete).map_err(Failure::of_request("setting tags"))?;
     report(json, &serde_json::json!({ "set": set, "deleted": delete }), "Successfully updated agent tags")?;
     Ok(ExitCode::SUCCESS)
 }

@@ -73,7 +73,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     };
     let json = wants_json(parsed)?;
     let mut client = connect(parsed)?;
-    let not_fetched = |error| Failure::Message(format!("Error fetching the journals: {error}"));
+    let not_fetched = Failure::of_request("fetching the journals");
     let Collection { failed, journals, unasked, mut down } = client.collect_journals(name).map_err(not_fetched)?;
     if !name.is_empty() && failed.is_empty() {
         let members = client.members_filtered(&BTreeMap::new(), "", "").map_err(not_fetched)?;

@@ -39,8 +39,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     };
     let json = wants_json(parsed)?;
     let mut client = connect(parsed)?;
-    let (wire, obstacles) =
-        client.wire(changes).map_err(|error| Failure::Message(format!("Error asking the members: {error}")))?;
+    let (wire, obstacles) = client.wire(changes).map_err(Failure::of_request("asking the members"))?;
     let mut text = format!("Wire format: {}", shown(&wire));
     if !obstacles.is_empty() {
         text += "\nThese members prevent a switch to the native protocol:";

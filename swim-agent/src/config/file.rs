@@ -8,6 +8,7 @@ use serde_json::Value;
 use zeroize::{Zeroize, Zeroizing};
 
 use crate::config::duration::parse_duration;
+use crate::config::flags::nearest;
 use crate::config::oddity::{Oddity, RepeatedKeys, names_secret};
 use crate::config::secret::{KEY_LEN_MIN, NOT_SHOWN, quotable_name};
 use crate::config::table::{Field, SETTINGS, Setting};
@@ -147,7 +148,7 @@ fn apply_all(
             Some(known) if group.is_empty() => apply(known, value, settings, faults)?,
             Some(known) => apply(&format!("{group}.{known}"), value, settings, faults)?,
             None => {
-                let near = nearest(&lower, group).map(|near| format!(" (did you mean '{near}'?)")).unwrap_or_default();
+                let near = meant(&lower, group).map(|near| format!(" (did you mean '{near}'?)")).unwrap_or_default();
                 faults.push(format!("'{group}' has invalid keys: {}{near}", quotable_name(name)));
             }
         }
@@ -240,12 +241,11 @@ fn go_type(value: &Value) -> &'static str {
     }
 }
 
-/// The valid key that is most similar to `name`, if it is similar enough for `name` to be a typo of it.
-fn nearest(name: &str, group: &str) -> Option<&'static str> {
-    // The distance takes long to compute for a long name, which is no typo anyway.
-    let keys = keys(group).filter(|known| name.len() <= 2 * known.len());
-    let near = keys.map(|known| (strsim::levenshtein(name, known), known)).min()?;
-    (near.0 <= 1 + near.1.len() / 4).then_some(near.1)
+/// The valid key that the unknown `name` may stand for: the key of the flag with that name, or a similar key.
+fn meant(name: &str, group: &str) -> Option<&'static str> {
+    let flag = name.replace('_', "-");
+    let of_flag = SETTINGS.iter().find(|setting| group.is_empty() && setting.flag == Some(flag.as_str()));
+    of_flag.map(|setting| setting.key).or_else(|| nearest(name, keys(group)))
 }
 
 #[cfg(test)]
@@ -396,6 +396,10 @@ mod tests {
         #[rustfmt::skip]
         let table = [
             (r#"{"foo": 1}"#, "1 error(s) decoding:\n\n* '' has invalid keys: foo"),
+            (r#"{"node": ""}"#, "1 error(s) decoding:\n\n* '' has invalid keys: node (did you mean 'node_name'?)"),
+            (r#"{"snapshot": ""}"#, "1 error(s) decoding:\n\n* '' has invalid keys: snapshot (did you mean 'snapshot_path'?)"),
+            (r#"{"dns-server": ""}"#, "1 error(s) decoding:\n\n* '' has invalid keys: dns-server (did you mean 'dns_servers'?)"),
+            (r#"{"retry_max": 1}"#, "1 error(s) decoding:\n\n* '' has invalid keys: retry_max (did you mean 'retry_max_attempts'?)"),
             (r#"{"node_nam": ""}"#, "1 error(s) decoding:\n\n* '' has invalid keys: node_nam (did you mean 'node_name'?)"),
             (r#"{"node_name": 5, "tags": {"a": 1}}"#, "2 error(s) decoding:\n\n\
                 * 'node_name' expected type 'string', got unconvertible type 'float64', value: '5'\n\

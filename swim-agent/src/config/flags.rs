@@ -169,6 +169,14 @@ fn int_value(text: &str) -> Option<i64> {
     valid.then(|| i64::from_str_radix(&format!("{sign}{}", groups.concat()), radix).ok())?
 }
 
+/// The `known` name that is most similar to `name`, if it is similar enough for `name` to be a typo of it.
+pub(crate) fn nearest(name: &str, known: impl Iterator<Item = &'static str>) -> Option<&'static str> {
+    // The distance takes long to compute for a long name, which is no typo anyway.
+    let known = known.filter(|known| name.len() <= 2 * known.len());
+    let near = known.map(|known| (strsim::levenshtein(name, known), known)).min()?;
+    (near.0 <= 1 + near.1.len() / 4).then_some(near.1)
+}
+
 /// Formats the flags and their help texts in two columns, for the help of a command.
 pub(crate) fn describe(flags: &[Flag]) -> String {
     let heads: Vec<_> = flags.iter().map(|flag| format!("  -{}{}", flag.name, flag.hint)).collect();

@@ -65,11 +65,18 @@ pub(crate) fn tags_text(tags: &Tags) -> serde_json::Result<Vec<u8>> {
 pub(crate) fn read_keyring(path: &Path) -> Result<Keyring, String> {
     let shown = path.display();
     let bytes = whole_file::read_or_pipe(path).map(Zeroizing::new).map_err(|error| {
-        let call = if error.kind() == ErrorKind::NotFound { "stat" } else { "open" };
-        format!("{call} {shown}: {}", io_text(&error))
+        let (call, advice) = match error.kind() == ErrorKind::NotFound {
+            true if Conventions::current().has_terse_errors => ("stat", ""),
+            true => ("stat", NO_KEYRING),
+            false => ("open", ""),
+        };
+        format!("{call} {shown}: {}{advice}", io_text(&error))
     })?;
     parse_keyring(path, &bytes)
 }
+
+const NO_KEYRING: &str = "\nThe keyring file must exist. Copy it from another member. For a new cluster, write \
+    [\"KEY\"] to it, with a key from 'swim keygen'";
 
 /// Decodes the contents of the keyring file at `path`. The error text never contains a key.
 pub(crate) fn parse_keyring(path: &Path, bytes: &[u8]) -> Result<Keyring, String> {
@@ -303,7 +310,7 @@ mod tests {
         let missing = directory.path().join("missing");
         assert_eq!(
             read_keyring(&missing).unwrap_err(),
-            format!("stat {}: no such file or directory", missing.display())
+            format!("stat {}: no such file or directory{NO_KEYRING}", missing.display())
         );
         assert_eq!(
             read_keyring(&file(&directory, "a", "[]")).unwrap_err(),

@@ -474,7 +474,8 @@ fn tokens() {
         let agent = Agent::start_guarded(driven, "guarded", &["-profile=local", &file]);
         let by = |args: &[&str]| agent.ask(driven.other(), "members", args);
         let without = by(&[]);
-        assert_eq!((without.success, &*without.stdout), (false, "Error retrieving members: Authentication required\n"));
+        assert!(!without.success);
+        assert_eq!(without.stdout.lines().next(), Some("Error retrieving members: Authentication required"));
         let wrong = by(&["-rpc-auth=wrong"]);
         assert_eq!(wrong.stdout, "Error connecting to Serf agent: Invalid authentication token\n");
         assert!(by(&["-rpc-auth=sekret"]).success);

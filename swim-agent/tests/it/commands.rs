@@ -338,7 +338,8 @@ fn silence_is_no_answer() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = format!("-rpc-addr={}", listener.local_addr().unwrap());
     let finished = swim(&["members", &address]);
-    let said = "Error connecting to Serf agent: i/o timeout\n";
+    let said = "Error connecting to Serf agent: i/o timeout\n\
+                The agent does not answer. It may be paused, overloaded or behind a firewall\n";
     assert_eq!((finished.code, &*finished.stdout), (Some(1), said));
 }
 
@@ -378,7 +379,8 @@ fn tokens() {
     let file = directory.write("a.json", r#"{"RPC_Auth": "sekret"}"#);
     let agent = Agent::start("a", &["-config-file", &file]);
     let without = agent.swim("members", &[]);
-    assert_eq!((without.code, &*without.stdout), (Some(1), "Error retrieving members: Authentication required\n"));
+    let said = "Error retrieving members: Authentication required\nPass -rpc-auth, or set SERF_RPC_AUTH\n";
+    assert_eq!((without.code, &*without.stdout), (Some(1), said));
     let wrong = agent.swim("members", &["-rpc-auth=x"]);
     assert_eq!(
         (wrong.code, &*wrong.stdout),

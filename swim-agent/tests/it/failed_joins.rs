@@ -1,4 +1,4 @@
-//! Joins that fail because of routes and firewalls, and involve `-transport=udp-only`.
+//! Joins that fail because of routes and firewalls, or because of the address that an agent uses.
 
 use crate::faults::in_a_network_of_its_own;
 use crate::moving::on_two_hosts;
@@ -49,5 +49,28 @@ kill $! && wait $! || true
 
 agent 2 -transport=udp-only -bind=10.0.1.102 -retry-join=10.0.1.1
 until_listed 1 10.0.1.102"#,
+    );
+}
+
+#[test]
+#[ignore = "namespaces: needs a network namespace and iproute2"]
+fn an_agent_on_loopback_warns_once_of_other_hosts() {
+    on_two_hosts(
+        r#"
+agent 1 -bind=10.0.1.1
+for transport in udp-only udp; do
+    agent 2 -bind=127.0.0.1 -transport=$transport
+    $swim join -rpc-addr="unix:$PWD/m2" 10.0.1.1 || true
+    until_said m2 'such as 10.0.1.1, cannot reach .* 127.0.0.1. Change -bind'
+    $swim join -rpc-addr="unix:$PWD/m2" 10.0.1.1 || true
+    kill $! && wait $! || true
+    [ "$(grep -c loopback m2.log)" = 1 ] || exit 1
+done
+
+# Another address of the same host is no reason to warn.
+agent 2 -bind=127.0.0.1
+$swim join -rpc-addr="unix:$PWD/m2" 10.0.1.2 || true
+until_said m2 'error joining'
+if grep loopback m2.log; then exit 1; fi"#,
     );
 }

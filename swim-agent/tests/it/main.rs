@@ -7,6 +7,7 @@
     allow(dead_code, unused_imports, reason = "some helpers serve only the tests for Linux")
 )]
 
+mod advice;
 #[cfg(unix)]
 mod bare;
 mod client;

@@ -26,6 +26,9 @@ fn the_log_names_the_mismatch_and_not_the_firewall() {
         let join = format!("-retry-join={}", seed.bind);
         let mut joiner = Agent::start("joiner", &[&[&*join, "-heal-interval=1s"], joiner_flags].concat());
         seed.wait_for(expected);
+        if !expected.contains("label") {
+            seed.wait_until(|log| log.contains("key (-encrypt, -encrypt-file or -keyring-file)"));
+        }
         joiner.wait_for_several(ATTEMPTS, "answers, but cannot be joined");
         assert!(!joiner.output.contains("Could not join any seed"), "{}", joiner.output);
     });

@@ -79,7 +79,11 @@ fn a_stale_socket_is_replaced_and_a_living_one_is_not() {
     assert!(fs::symlink_metadata(&path).unwrap().file_type().is_socket());
     assert_eq!(
         swim(&["members", &flag]).stdout,
-        format!("Error connecting to Serf agent: dial unix {}: connect: connection refused\n", path.display())
+        format!(
+            "Error connecting to Serf agent: dial unix {}: connect: connection refused\n\
+             Start 'swim agent', or set -rpc-addr\n",
+            path.display()
+        )
     );
     let second = Agent::start("b", &[&flag]);
     assert_eq!(
@@ -127,6 +131,7 @@ fn places_where_no_socket_can_be() {
     assert!(said.contains("SUN_LEN"), "{said}");
     let found = swim(&["members", &missing]);
     assert!(found.stdout.starts_with("Error connecting to Serf agent: dial unix "), "{}", found.stdout);
-    assert!(found.stdout.ends_with("/no/rpc: connect: no such file or directory\n"), "{}", found.stdout);
+    let end = "/no/rpc: connect: no such file or directory\nStart 'swim agent', or set -rpc-addr\n";
+    assert!(found.stdout.ends_with(end), "{}", found.stdout);
     assert_eq!(swim(&["members", &long]).code, Some(1));
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::cli::{Failure, listed};
 use crate::config::key::decode;
-use crate::rpc::client::{Client, Stream};
+use crate::rpc::client::{Client, ClientError, Stream};
 use crate::rpc::messages::replies::KeyReply;
 
 /// Fails, with the cure, if a member could not follow the change to `key`.
@@ -13,7 +13,8 @@ pub(super) fn check(client: &mut Client<Box<dyn Stream>>, key: &str) -> Result<(
     let Ok(key) = decode(key) else { return Ok(()) };
     let unchecked = |error: String| refusal(&format!("The members' keys cannot be listed: {error}"));
 
-    let failed = client.members_filtered(&BTreeMap::new(), "failed", "").map_err(|it| unchecked(it.to_string()))?;
+    let unanswered = |error: ClientError| unchecked(error.to_string()).with_advice(&error);
+    let failed = client.members_filtered(&BTreeMap::new(), "failed", "").map_err(unanswered)?;
     if !failed.is_empty() {
         let names = Vec::from_iter(failed.into_iter().map(|member| member.name));
         return Err(refusal(&format!(
@@ -23,7 +24,7 @@ pub(super) fn check(client: &mut Client<Box<dyn Stream>>, key: &str) -> Result<(
         )));
     }
 
-    let (reply, error) = client.keys("list-keys", None).map_err(|it| unchecked(it.to_string()))?;
+    let (reply, error) = client.keys("list-keys", None).map_err(unanswered)?;
     if !error.is_empty() {
         return Err(super::failure(&reply, super::USE_FAILED, &error));
     }

@@ -96,7 +96,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     }
 
     let members = connect(parsed)?.members_filtered(&tags, status, name);
-    let members = members.map_err(|error| Failure::Message(format!("Error retrieving members: {error}")))?;
+    let members = members.map_err(Failure::of_request("retrieving members"))?;
     let as_text = || match stdout().is_terminal() {
         true => text(&printable_members(&members), parsed.is_on("detailed")),
         false => text(&members, parsed.is_on("detailed")),

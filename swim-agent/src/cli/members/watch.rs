@@ -39,12 +39,15 @@ pub(super) fn watch(
 
     let mut client = connect(parsed)?;
     exit_on_interrupt(0, None);
-    let failed = |what: &'static str| move |error| Failure::Message(format!("Error {what}: {error}"));
-    client.set_patience(PATIENCE).map_err(failed("watching members"))?;
-    client.stream(MEMBER_EVENTS).map_err(failed("starting stream"))?;
+    client.set_patience(PATIENCE).map_err(Failure::of_request("watching members"))?;
+    client.stream(MEMBER_EVENTS).map_err(Failure::of_request("starting stream"))?;
     let mut last = None;
     loop {
-        let list = render(style, ask(&mut client).map_err(failed("retrieving members"))?, parsed.is_on("detailed"))?;
+        let list = render(
+            style,
+            ask(&mut client).map_err(Failure::of_request("retrieving members"))?,
+            parsed.is_on("detailed"),
+        )?;
         if last.as_ref() != Some(&list) {
             let time = jiff::Zoned::now().strftime("%Y/%m/%d %H:%M:%S").to_string();
             if !say(&page(style, &time, &list)) {
@@ -53,7 +56,7 @@ pub(super) fn watch(
             }
             last = Some(list);
         }
-        wait(&mut client).map_err(failed("watching members"))?;
+        wait(&mut client).map_err(Failure::of_request("watching members"))?;
         // A failed write would also show this, but nothing is written while the list of members stays the same.
         if reader_is_gone() {
             return Ok(ExitCode::FAILURE);

@@ -28,9 +28,8 @@ impl Source {
     /// at once if the agent refuses to send it.
     pub(super) fn connect(parsed: &Parsed) -> Result<Self, Failure> {
         let mut client = connect(parsed)?;
-        let failed = |what: &str, error: ClientError| Failure::Message(format!("Error {what}: {error}"));
-        client.set_patience(PATIENCE).map_err(|error| failed("connecting to Serf agent", error))?;
-        members(&mut client).map_err(|error| failed("retrieving members", error))?;
+        client.set_patience(PATIENCE).map_err(Failure::of_request("connecting to Serf agent"))?;
+        members(&mut client).map_err(Failure::of_request("retrieving members"))?;
         Ok(Self { parsed: parsed.clone(), client })
     }
 
@@ -51,7 +50,8 @@ impl Source {
                             Ok(never) => match never {},
                         }
                     }
-                    Err(Failure::Message(text)) => text,
+                    // The screen has one line for the reason, and none for advice.
+                    Err(Failure::Message(text)) => text.lines().take(1).collect(),
                     Err(Failure::Usage(text)) => text.to_owned(),
                 };
                 if news.send(News::Lost(why)).is_err() {

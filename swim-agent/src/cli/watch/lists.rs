@@ -65,9 +65,9 @@ pub(super) fn follow(address: String, token: String, wanted: WatchMembers, forma
             match error {
                 // The token or a filter is wrong, or the agent does not know the command.
                 ClientError::TooLong(_) | ClientError::Refused(_) | ClientError::Decode(_) => {
-                    return drop(follower.news.send_replace(News::Error(error.to_string())));
+                    return drop(follower.news.send_replace(News::Error(format!("{error}{}", error.advice()))));
                 }
-                ClientError::Dial(_) | ClientError::Closed | ClientError::TimedOut => {
+                ClientError::Dial(..) | ClientError::Closed | ClientError::TimedOut => {
                     follower.note_doubt(format!("the connection failed: {error}"));
                 }
             }

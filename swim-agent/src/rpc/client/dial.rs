@@ -45,7 +45,7 @@ pub(super) fn dial(address: &str) -> Result<Box<dyn Stream>, ClientError> {
 }
 
 fn dial_tcp(address: &str) -> Result<TcpStream, ClientError> {
-    let dial = |text: String| ClientError::Dial(text);
+    let dial = |text: String| ClientError::Dial(text, io::ErrorKind::InvalidInput);
     let Some((host, port)) = address.rsplit_once(':').filter(|(host, _)| !host.contains(':') || host.ends_with(']'))
     else {
         let why = if address.contains(':') { "too many colons" } else { "missing port" };
@@ -60,20 +60,22 @@ fn dial_tcp(address: &str) -> Result<TcpStream, ClientError> {
     // As in Go, an empty host means the local machine.
     let full = if host.is_empty() { format!("localhost:{port}") } else { address.to_owned() };
     let resolved: Vec<SocketAddr> = full.to_socket_addrs().map_or_else(|_| Vec::new(), Iterator::collect);
-    let mut failure = format!("dial tcp: lookup {host}: no such host");
+    let mut failure = dial(format!("dial tcp: lookup {host}: no such host"));
     for candidate in resolved {
         match TcpStream::connect_timeout(&candidate, TIMEOUT) {
             Ok(stream) => return Ok(stream),
             Err(error) if error.kind() == io::ErrorKind::TimedOut => {
-                failure = format!("dial tcp {candidate}: i/o timeout");
+                failure = ClientError::Dial(format!("dial tcp {candidate}: i/o timeout"), error.kind());
             }
-            Err(error) => failure = format!("dial tcp {candidate}: connect: {}", io_text(&error)),
+            Err(error) => {
+                failure = ClientError::Dial(format!("dial tcp {candidate}: connect: {}", io_text(&error)), error.kind())
+            }
         }
     }
-    Err(dial(failure))
+    Err(failure)
 }
 
 fn dial_unix(path: &str) -> Result<socket2::Socket, ClientError> {
     platform::dial_unix(path, TIMEOUT)
-        .map_err(|error| ClientError::Dial(format!("dial unix {path}: connect: {}", io_text(&error))))
+        .map_err(|error| ClientError::Dial(format!("dial unix {path}: connect: {}", io_text(&error)), error.kind()))
 }

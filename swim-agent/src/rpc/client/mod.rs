@@ -16,10 +16,11 @@ use thiserror::Error;
 
 pub(crate) use self::calls::{Progress, WatchReply, Watched};
 pub(crate) use self::dial::Stream;
+use crate::program::Conventions;
 use crate::rpc::messages::requests::{Auth, Handshake};
 use crate::rpc::messages::{RequestHeader, ResponseHeader};
 use crate::rpc::msgpack::{DecodeError, Framer, decode, encode};
-use crate::rpc::session::MESSAGE_LEN_MAX;
+use crate::rpc::session::{AUTHENTICATION_REQUIRED, MESSAGE_LEN_MAX};
 
 /// A connection to an agent. It is generic over the stream so that tests can do without a socket.
 pub(crate) struct Client<S> {
@@ -209,7 +210,7 @@ const REPLY_LEN_MAX: usize = 512 << 20;
 pub(crate) enum ClientError {
     /// The connection could not be established.
     #[error("{0}")]
-    Dial(String),
+    Dial(String, io::ErrorKind),
     #[error("client closed")]
     Closed,
     #[error("i/o timeout")]
@@ -222,6 +223,23 @@ pub(crate) enum ClientError {
     Refused(String),
     #[error("unexpected answer: {0}")]
     Decode(#[from] DecodeError),
+}
+
+impl ClientError {
+    /// A line of advice to append to the error, with its leading line break, or an empty string.
+    pub(crate) fn advice(&self) -> &'static str {
+        use io::ErrorKind::{ConnectionRefused, NotFound, TimedOut, WouldBlock};
+        match self {
+            _ if Conventions::current().has_terse_errors => "",
+            Self::Dial(_, ConnectionRefused | NotFound) => "\nStart 'swim agent', or set -rpc-addr",
+            Self::Dial(_, TimedOut | WouldBlock) | Self::TimedOut => {
+                "\nThe agent does not answer. It may be paused, overloaded or behind a firewall"
+            }
+            // The protocol has no error codes.
+            Self::Refused(text) if text == AUTHENTICATION_REQUIRED => "\nPass -rpc-auth, or set SERF_RPC_AUTH",
+            Self::Dial(..) | Self::Closed | Self::TooLong(_) | Self::Refused(_) | Self::Decode(_) => "",
+        }
+    }
 }
 
 #[cfg(test)]
