@@ -272,7 +272,9 @@ impl<'a> Call<'a> {
             (Some(_), Some(command)) if help => Self::Help { command: Some(command) },
             (Some(at), Some(command)) if at > 0 => Self::FlagsFirst { command },
             (Some(at), Some(command)) => Self::Run { command, arguments: &arguments[at + 1..] },
-            (_, None) | (None, _) => Self::Unknown { name: at.map(|at| arguments[at].as_str()) },
+            (Some(0), None) => Self::Unknown { name: Some(&arguments[0]) },
+            // A word after a flag may be its value, such as a token.
+            (_, None) | (None, _) => Self::Unknown { name: None },
         }
     }
 }

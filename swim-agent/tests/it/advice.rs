@@ -47,6 +47,12 @@ fn a_typo_is_named_after_the_help() {
 }
 
 #[test]
+fn the_value_of_a_flag_is_not_named_as_a_command() {
+    let said = swim(&["-rpc-auth", "hush", "members"]).stderr;
+    assert!(said.starts_with("Usage: ") && !said.contains("hush"), "{said}");
+}
+
+#[test]
 fn without_the_keyring_file() {
     let directory = Directory::new("no-keyring");
     let keyring = format!("-keyring-file={}", directory.path().join("keyring").display());
