@@ -251,6 +251,8 @@ impl<'a> Call<'a> {
         }
 
         let is_flag = |argument: &String| argument.starts_with('-');
+        // A word after a flag may be its value, such as a token.
+        let first_word = |words: &'a [String]| words.first().filter(|word| !is_flag(word)).map(String::as_str);
         let help = before_dashes.clone().any(|argument| matches!(argument.as_str(), "-h" | "-help" | "--help"));
         let at = before_dashes.clone().position(|argument| !is_flag(argument) && !argument.is_empty());
         let command = at.and_then(|at| COMMANDS.iter().copied().find(|command| command.name == arguments[at]));
@@ -260,7 +262,7 @@ impl<'a> Call<'a> {
             return match topics.iter().find(|topic| !is_flag(topic)) {
                 None => Self::Help { command: None },
                 Some(topic) => match COMMANDS.iter().copied().find(|command| command.name == topic) {
-                    None => Self::Unknown { name: Some(topic) },
+                    None => Self::Unknown { name: first_word(topics) },
                     command => Self::Help { command },
                 },
             };
@@ -272,9 +274,7 @@ impl<'a> Call<'a> {
             (Some(_), Some(command)) if help => Self::Help { command: Some(command) },
             (Some(at), Some(command)) if at > 0 => Self::FlagsFirst { command },
             (Some(at), Some(command)) => Self::Run { command, arguments: &arguments[at + 1..] },
-            (Some(0), None) => Self::Unknown { name: Some(&arguments[0]) },
-            // A word after a flag may be its value, such as a token.
-            (_, None) | (None, _) => Self::Unknown { name: None },
+            (_, None) | (None, _) => Self::Unknown { name: first_word(arguments) },
         }
     }
 }

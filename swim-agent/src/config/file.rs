@@ -245,6 +245,8 @@ fn go_type(value: &Value) -> &'static str {
 fn meant(name: &str, group: &str) -> Option<&'static str> {
     let flag = name.replace('_', "-");
     let of_flag = SETTINGS.iter().find(|setting| group.is_empty() && setting.flag == Some(flag.as_str()));
+    // The key of `-disable-compression` means the opposite.
+    let of_flag = of_flag.filter(|setting| setting.key != "enable_compression");
     of_flag.map(|setting| setting.key).or_else(|| nearest(name, keys(group)))
 }
 
@@ -400,6 +402,7 @@ mod tests {
             (r#"{"snapshot": ""}"#, "1 error(s) decoding:\n\n* '' has invalid keys: snapshot (did you mean 'snapshot_path'?)"),
             (r#"{"dns-server": ""}"#, "1 error(s) decoding:\n\n* '' has invalid keys: dns-server (did you mean 'dns_servers'?)"),
             (r#"{"retry_max": 1}"#, "1 error(s) decoding:\n\n* '' has invalid keys: retry_max (did you mean 'retry_max_attempts'?)"),
+            (r#"{"disable_compression": true}"#, "1 error(s) decoding:\n\n* '' has invalid keys: disable_compression"),
             (r#"{"node_nam": ""}"#, "1 error(s) decoding:\n\n* '' has invalid keys: node_nam (did you mean 'node_name'?)"),
             (r#"{"node_name": 5, "tags": {"a": 1}}"#, "2 error(s) decoding:\n\n\
                 * 'node_name' expected type 'string', got unconvertible type 'float64', value: '5'\n\

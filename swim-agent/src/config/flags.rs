@@ -138,7 +138,8 @@ impl Parsed {
 /// `-node`, which would publish the key and turn encryption off.
 fn is_flag(flags: &[Flag], argument: &str) -> bool {
     let name = argument.strip_prefix('-').and_then(|flag| flag.trim_start_matches('-').split('=').next());
-    flags.iter().any(|flag| Some(flag.name) == name)
+    // `agent` has no flag for the token, although the other commands have one.
+    name == Some("rpc-auth") || flags.iter().any(|flag| Some(flag.name) == name)
 }
 
 pub(crate) fn bool_value(text: &str) -> Option<bool> {
@@ -173,8 +174,10 @@ fn int_value(text: &str) -> Option<i64> {
 pub(crate) fn nearest(name: &str, known: impl Iterator<Item = &'static str>) -> Option<&'static str> {
     // The distance takes long to compute for a long name, which is no typo anyway.
     let known = known.filter(|known| name.len() <= 2 * known.len());
-    let near = known.map(|known| (strsim::levenshtein(name, known), known)).min()?;
-    (near.0 <= 1 + near.1.len() / 4).then_some(near.1)
+    // With another first letter, it is rather another word: `stop` is no typo of `top`.
+    let known = known.filter(|known| known.chars().next() == name.chars().next());
+    let near = known.map(|known| (strsim::osa_distance(name, known), known)).min()?;
+    (near.0 <= (near.1.len() / 4).max(1)).then_some(near.1)
 }
 
 /// Formats the flags and their help texts in two columns, for the help of a command.

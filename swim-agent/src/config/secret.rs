@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn errors_of_flags_show_no_secret() {
         #[rustfmt::skip]
-        let table: [(&[&str], &str); 9] = [
+        let table: [(&[&str], &str); 10] = [
             (&["---encrypt=KEY"],            "bad flag syntax: ---encrypt=..."),
             (&["-encrypt KEY"],              "flag provided but not defined: -encrypt ..."),
             (&["-rpc-auth:hush"],            "flag provided but not defined: -rpc-auth:..."),
@@ -83,6 +83,7 @@ mod tests {
             (&["-protocol", "-encrypt=KEY"], "flag needs an argument: -protocol"),
             (&["-node", "--encrypt", "KEY"], "flag needs an argument: -node"),
             (&["-node", "-keyring-file=k"],  "flag needs an argument: -node"),
+            (&["-node", "-rpc-auth=hush"],   "flag needs an argument: -node"),
             (&["-protocol=KEY"],             "invalid value \"(not shown)\" for flag -protocol: parse error"),
             (&["-rejoin=KEY"],               "invalid boolean value \"(not shown)\" for -rejoin: parse error"),
         ];
