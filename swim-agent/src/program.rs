@@ -19,8 +19,8 @@ pub(crate) struct Conventions {
     pub(crate) filters_match_parts: bool,
     /// Whether a reload replaces all tags, including those that were set over RPC.
     pub(crate) reload_replaces_tags: bool,
-    /// Whether the errors for an unusable keyring, an invalid filter, a mistyped command or flag and a failed request
-    /// have only Serf's words, which omit the cause and the advice.
+    /// Whether the errors for an unusable key or keyring, an invalid filter, a mistyped command or flag and a failed
+    /// request have only Serf's words, which omit the cause and the advice.
     pub(crate) has_terse_errors: bool,
 }
 
@@ -50,6 +50,11 @@ impl Conventions {
     /// The conventions of this process.
     pub(crate) fn current() -> Self {
         if name() == "serf" { Self::SERF } else { Self::OWN }
+    }
+
+    /// The `advice` to append to one of Serf's errors, or an empty string if errors are terse.
+    pub(crate) fn advice(self, advice: &'static str) -> &'static str {
+        if self.has_terse_errors { "" } else { advice }
     }
 }
 

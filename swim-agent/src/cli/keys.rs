@@ -191,8 +191,13 @@ fn failure(reply: &KeyReply, what: &str, error: &str) -> Failure {
     let rows = reply.messages.iter().map(|(name, message)| format!("failed:|{}|{}", shown(name), shown(message)));
     let rows: Vec<_> = rows.collect();
     let table = if rows.is_empty() { String::new() } else { columns(&rows) + "\n" };
-    Failure::Message(format!("{table}\n{what}: {error}"))
+    // The protocol has no error codes.
+    let lacks_keys = reply.messages.values().any(|message| message.ends_with("(encryption not enabled)"));
+    let advice = Conventions::current().advice(if lacks_keys { NO_KEYS } else { "" });
+    Failure::Message(format!("{table}\n{what}: {error}{advice}"))
 }
+
+const NO_KEYS: &str = "\nAn agent gets its first key when it starts. Restart these agents with -keyring-file";
 
 const TOO_MANY_KEYS: &str =
     "the keys do not fit into one answer. Remove unused keys, which you can find in a member's keyring file";

@@ -60,7 +60,7 @@ pub(crate) enum Cause {
     Denied,
     #[error(": the name lists only this agent")]
     OnlyItself,
-    #[error(": no answer within {LIMIT:?}")]
+    #[error(": no answer within {LIMIT:?}. Check that all nameservers are reachable")]
     Late,
     #[error(": more than {NAMES_MAX} service names at once")]
     TooManyNames,

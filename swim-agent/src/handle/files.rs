@@ -65,12 +65,8 @@ pub(crate) fn tags_text(tags: &Tags) -> serde_json::Result<Vec<u8>> {
 pub(crate) fn read_keyring(path: &Path) -> Result<Keyring, String> {
     let shown = path.display();
     let bytes = whole_file::read_or_pipe(path).map(Zeroizing::new).map_err(|error| {
-        let (call, advice) = match error.kind() == ErrorKind::NotFound {
-            true if Conventions::current().has_terse_errors => ("stat", ""),
-            true => ("stat", NO_KEYRING),
-            false => ("open", ""),
-        };
-        format!("{call} {shown}: {}{advice}", io_text(&error))
+        let (call, advice) = if error.kind() == ErrorKind::NotFound { ("stat", NO_KEYRING) } else { ("open", "") };
+        format!("{call} {shown}: {}{}", io_text(&error), Conventions::current().advice(advice))
     })?;
     parse_keyring(path, &bytes)
 }

@@ -16,9 +16,10 @@ pub(crate) fn warn_of_other_hosts(cluster: &Cluster, mut peers: impl Iterator<It
         && !WARNING.is_completed()
         && let Some(peer) = peers.find(|peer| !may_be_local(peer.ip().to_canonical()))
     {
+        let flag = if cluster.bound_address().ip().to_canonical().is_loopback() { "-bind" } else { "-advertise" };
         WARNING.call_once(|| {
             warn!(target: "agent", "Other hosts, such as {}, cannot reach this agent at the loopback address {own}. \
-                Change -bind or -advertise", peer.ip());
+                Change {flag}", peer.ip());
         });
     }
 }

@@ -198,7 +198,9 @@ const LISTING: &str = "==> Asking all members for installed keys...\n==> Keys ga
 fn keys_without_encryption() {
     both(|driven| {
         let pair = Pair::new(driven, &[UNHURRIED]);
-        let refused = sorted(&pair.refused("keys", &["-list"]));
+        let refused = pair.refused("keys", &["-list"]);
+        // Our client adds a line of advice.
+        let refused = sorted(refused.split("An agent gets its first key").next().unwrap());
         assert_eq!(
             refused,
             [

@@ -1,18 +1,37 @@
 //! The line of advice that follows the errors for common mistakes.
 
-use crate::support::{Agent, Directory, TOKEN, reserved, run, serf_command, swim};
+use crate::support::{Agent, Directory, NO_AGENT, TOKEN, reserved, run, serf_command, swim};
 
 #[test]
 fn without_an_agent() {
     let rpc = format!("-rpc-addr={}", reserved());
     for command in [&["members"][..], &["ready", "-timeout=0s"]] {
         let said = swim(&[command, &[&rpc]].concat()).stdout;
-        assert!(said.ends_with("connection refused\nStart 'swim agent', or set -rpc-addr\n"), "{said}");
+        assert!(said.ends_with(&format!("connection refused\n{NO_AGENT}\n")), "{said}");
     }
     let json = swim(&["ready", "-timeout=0s", "-format=json", &rpc]).stdout;
     assert!(json.contains("connection refused\""), "{json}");
     assert_eq!(swim(&["members", "-rpc-addr=127.0.0.1"]).stdout.lines().count(), 1);
     assert_eq!(run(serf_command(&["members", &rpc])).stdout.lines().count(), 1);
+}
+
+#[test]
+fn with_the_two_ports_mixed_up() {
+    let agent = Agent::start("a", &[]);
+    let said = swim(&["members", &format!("-rpc-addr={}", agent.bind)]).stdout;
+    assert!(said.ends_with("names the agent's RPC port, not its gossip port\n"), "{said}");
+}
+
+#[test]
+fn without_any_key() {
+    let agent = Agent::start("a", &[]);
+    let rpc = format!("-rpc-addr={}", agent.rpc);
+    for flag in ["-list", "-install=T9jncgl9mbLus+baTTa7q7nPSUrXwbDi2dhbtqir37s="] {
+        let said = swim(&["keys", &rpc, flag]).stdout;
+        assert!(said.ends_with("Restart these agents with -keyring-file\n"), "{said}");
+        let terse = run(serf_command(&["keys", &rpc, flag])).stdout;
+        assert!(terse.ends_with("nodes reported failure\n"), "{terse}");
+    }
 }
 
 #[test]
@@ -32,10 +51,12 @@ fn without_the_token() {
 #[test]
 fn a_typo_is_named_after_the_help() {
     #[rustfmt::skip]
-    let table: [(&[&str], &str); 6] = [
+    let table: [(&[&str], &str); 8] = [
         (&["memebrs"],                "Unknown command 'memebrs' (did you mean 'members'?)"),
         (&["help", "memebrs"],        "Unknown command 'memebrs' (did you mean 'members'?)"),
         (&["bogus"],                  "Unknown command 'bogus'"),
+        (&["stop"],                   "Unknown command 'stop'"),
+        (&["agent", "-rpc-auth=x"],   "flag provided but not defined: -rpc-auth"),
         (&["rpc-auth=hush"],          "Unknown command 'rpc-auth=...'"),
         (&["agent", "-retry-jion=a"], "flag provided but not defined: -retry-jion (did you mean '-retry-join'?)"),
         (&["agent", "-node"],         "flag needs an argument: -node"),
@@ -48,8 +69,10 @@ fn a_typo_is_named_after_the_help() {
 
 #[test]
 fn the_value_of_a_flag_is_not_named_as_a_command() {
-    let said = swim(&["-rpc-auth", "hush", "members"]).stderr;
-    assert!(said.starts_with("Usage: ") && !said.contains("hush"), "{said}");
+    for arguments in [["-rpc-auth", "hush", "members"], ["help", "-rpc-auth", "hush"]] {
+        let said = swim(&arguments).stderr;
+        assert!(said.starts_with("Usage: ") && !said.contains("hush"), "{said}");
+    }
 }
 
 #[test]

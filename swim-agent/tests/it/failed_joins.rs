@@ -61,11 +61,16 @@ agent 1 -bind=10.0.1.1
 for transport in udp-only udp; do
     agent 2 -bind=127.0.0.1 -transport=$transport
     $swim join -rpc-addr="unix:$PWD/m2" 10.0.1.1 || true
-    until_said m2 'such as 10.0.1.1, cannot reach .* 127.0.0.1. Change -bind'
+    until_said m2 'such as 10.0.1.1, cannot reach .* 127.0.0.1. Change -bind$'
     $swim join -rpc-addr="unix:$PWD/m2" 10.0.1.1 || true
     kill $! && wait $! || true
     [ "$(grep -c loopback m2.log)" = 1 ] || exit 1
 done
+
+agent 2 -bind=10.0.1.2 -advertise=127.0.0.1
+$swim join -rpc-addr="unix:$PWD/m2" 10.0.1.1 || true
+until_said m2 'cannot reach .* 127.0.0.1. Change -advertise$'
+kill $! && wait $! || true
 
 # Another address of the same host is no reason to warn.
 agent 2 -bind=127.0.0.1

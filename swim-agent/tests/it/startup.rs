@@ -29,7 +29,7 @@ fn without_digits(text: &str) -> String {
 }
 
 /// In every captured run in which Serf's agent failed to start, our agent prints the same messages, word for word.
-/// For a port that is in use, it adds a line of advice.
+/// For a port that is in use and for an invalid key, it adds a line of advice.
 #[test]
 fn messages_as_captured() {
     let directory = Directory::new("captured");
@@ -68,6 +68,9 @@ fn messages_as_captured() {
                 let port = user.local_addr().unwrap().port();
                 expected += &format!("Port {port} is in use. Stop the other agent, or change {flag}\n");
             }
+        }
+        if matches!(name.as_str(), "bad_encrypt" | "short_encrypt") {
+            expected += "Use the cluster's key, or create one with 'swim keygen'\n";
         }
         assert_eq!((found.code, &*found.stderr), (Some(1), run["stderr"].as_str().unwrap()), "{name}: {found:?}");
         if expected.ends_with('\n') {

@@ -33,6 +33,9 @@ pub(crate) const UNHURRIED: &str = "-profile=wan";
 
 /// Gives an agent an RPC token, which the key commands need except on Linux. [`Agent::swim`] then sends it.
 pub(crate) const TOKEN: &str = concat!("-config-file=", env!("CARGO_MANIFEST_DIR"), "/tests/it/token.json");
+/// The advice of a command that finds no agent.
+pub(crate) const NO_AGENT: &str =
+    "Start 'swim agent', or use the same -rpc-addr as the agent (127.0.0.1:7373 by default)";
 
 /// Calls `work` for all `items` at once, each on its own thread, so that their waits overlap. Returns the results in
 /// the order of the items.

@@ -1,6 +1,6 @@
 //! Tests the command `swim top` on a pseudo-terminal.
 
-use crate::support::{Agent, command, reserved};
+use crate::support::{Agent, NO_AGENT, command, reserved};
 use crate::terminal::OnTerminal;
 
 fn top(rpc: &str) -> OnTerminal {
@@ -20,9 +20,8 @@ fn elsewhere_it_says_what_to_use_instead() {
 fn without_an_agent_it_fails_like_any_command() {
     let ended = OnTerminal::start(command(&["top", "-rpc-addr=127.0.0.1:1"]), 80, 24).ended();
     assert_eq!(ended.code, Some(1));
-    let said = "Error connecting to Serf agent: dial tcp 127.0.0.1:1: connect: connection refused\r\n\
-                Start 'swim agent', or set -rpc-addr\r\n";
-    assert_eq!(ended.output, said);
+    let said = "Error connecting to Serf agent: dial tcp 127.0.0.1:1: connect: connection refused";
+    assert_eq!(ended.output, format!("{said}\r\n{NO_AGENT}\r\n"));
 }
 
 /// `top` shows new members and events, notices when the agent stops and returns, and restores the terminal at the end.

@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::os::unix::net::UnixListener;
 
-use crate::support::{Agent, Directory, Running, command, run, swim};
+use crate::support::{Agent, Directory, NO_AGENT, Running, command, run, swim};
 
 fn at(directory: &Directory) -> (std::path::PathBuf, String) {
     let path = directory.path().join("rpc");
@@ -80,8 +80,7 @@ fn a_stale_socket_is_replaced_and_a_living_one_is_not() {
     assert_eq!(
         swim(&["members", &flag]).stdout,
         format!(
-            "Error connecting to Serf agent: dial unix {}: connect: connection refused\n\
-             Start 'swim agent', or set -rpc-addr\n",
+            "Error connecting to Serf agent: dial unix {}: connect: connection refused\n{NO_AGENT}\n",
             path.display()
         )
     );
@@ -131,7 +130,7 @@ fn places_where_no_socket_can_be() {
     assert!(said.contains("SUN_LEN"), "{said}");
     let found = swim(&["members", &missing]);
     assert!(found.stdout.starts_with("Error connecting to Serf agent: dial unix "), "{}", found.stdout);
-    let end = "/no/rpc: connect: no such file or directory\nStart 'swim agent', or set -rpc-addr\n";
+    let end = &format!("/no/rpc: connect: no such file or directory\n{NO_AGENT}\n");
     assert!(found.stdout.ends_with(end), "{}", found.stdout);
     assert_eq!(swim(&["members", &long]).code, Some(1));
 }

@@ -41,7 +41,10 @@ impl Client<Box<dyn Stream>> {
         // A working agent answers the following requests immediately. So a timeout means that it hangs, or that another
         // program uses the port.
         client.set_patience(TIMEOUT)?;
-        client.request("handshake", Some(encode(Handshake { version: super::VERSION })))?;
+        match client.request("handshake", Some(encode(Handshake { version: super::VERSION }))) {
+            Err(error @ ClientError::Closed) => Err(ClientError::Dial(error.to_string(), io::ErrorKind::UnexpectedEof)),
+            other => other,
+        }?;
         if !auth.is_empty() {
             client.request("auth", Some(encode(Auth { auth_key: auth.to_owned() })))?;
         }
@@ -228,17 +231,19 @@ pub(crate) enum ClientError {
 impl ClientError {
     /// A line of advice to append to the error, with its leading line break, or an empty string.
     pub(crate) fn advice(&self) -> &'static str {
-        use io::ErrorKind::{ConnectionRefused, NotFound, TimedOut, WouldBlock};
-        match self {
-            _ if Conventions::current().has_terse_errors => "",
-            Self::Dial(_, ConnectionRefused | NotFound) => "\nStart 'swim agent', or set -rpc-addr",
+        use io::ErrorKind::{ConnectionRefused, NotFound, TimedOut, UnexpectedEof, WouldBlock};
+        Conventions::current().advice(match self {
+            Self::Dial(_, ConnectionRefused | NotFound) => {
+                "\nStart 'swim agent', or use the same -rpc-addr as the agent (127.0.0.1:7373 by default)"
+            }
+            Self::Dial(_, UnexpectedEof) => "\nCheck that -rpc-addr names the agent's RPC port, not its gossip port",
             Self::Dial(_, TimedOut | WouldBlock) | Self::TimedOut => {
                 "\nThe agent does not answer. It may be paused, overloaded or behind a firewall"
             }
             // The protocol has no error codes.
             Self::Refused(text) if text == AUTHENTICATION_REQUIRED => "\nPass -rpc-auth, or set SERF_RPC_AUTH",
             Self::Dial(..) | Self::Closed | Self::TooLong(_) | Self::Refused(_) | Self::Decode(_) => "",
-        }
+        })
     }
 }
 
