@@ -197,7 +197,8 @@ fn failure(reply: &KeyReply, what: &str, error: &str) -> Failure {
     Failure::Message(format!("{table}\n{what}: {error}{advice}"))
 }
 
-const NO_KEYS: &str = "\nAn agent gets its first key when it starts. Restart these agents with -keyring-file";
+const NO_KEYS: &str = "\nThese agents have no key, and need none if they use TLS. To add one without splitting the \
+    cluster, follow 'Turning on encryption' in docs/security.md";
 
 const TOO_MANY_KEYS: &str =
     "the keys do not fit into one answer. Remove unused keys, which you can find in a member's keyring file";

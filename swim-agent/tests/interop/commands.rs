@@ -200,7 +200,7 @@ fn keys_without_encryption() {
         let pair = Pair::new(driven, &[UNHURRIED]);
         let refused = pair.refused("keys", &["-list"]);
         // Our client adds a line of advice.
-        let refused = sorted(refused.split("An agent gets its first key").next().unwrap());
+        let refused = sorted(refused.split("These agents have no key").next().unwrap());
         assert_eq!(
             refused,
             [

@@ -1,5 +1,9 @@
 //! The line of advice that follows the errors for common mistakes.
 
+use std::io::Write;
+use std::net::TcpListener;
+use std::thread;
+
 use crate::support::{Agent, Directory, NO_AGENT, TOKEN, reserved, run, serf_command, swim};
 
 #[test]
@@ -18,8 +22,19 @@ fn without_an_agent() {
 #[test]
 fn with_the_two_ports_mixed_up() {
     let agent = Agent::start("a", &[]);
-    let said = swim(&["members", &format!("-rpc-addr={}", agent.bind)]).stdout;
-    assert!(said.ends_with("names the agent's RPC port, not its gossip port\n"), "{said}");
+    // With TLS, the gossip port answers with an alert.
+    let with_tls = TcpListener::bind("127.0.0.1:0").unwrap();
+    let addresses = [agent.bind, with_tls.local_addr().unwrap()];
+    let alert = thread::spawn(move || {
+        let (mut stream, _) = with_tls.accept().unwrap();
+        stream.write_all(&[21, 3, 3, 0, 2, 2, 50]).unwrap();
+        stream
+    });
+    for address in addresses {
+        let said = swim(&["members", &format!("-rpc-addr={address}")]).stdout;
+        assert!(said.contains("\nCheck that -rpc-addr names the agent's RPC port"), "{said}");
+    }
+    alert.join().unwrap();
 }
 
 #[test]
@@ -28,7 +43,7 @@ fn without_any_key() {
     let rpc = format!("-rpc-addr={}", agent.rpc);
     for flag in ["-list", "-install=T9jncgl9mbLus+baTTa7q7nPSUrXwbDi2dhbtqir37s="] {
         let said = swim(&["keys", &rpc, flag]).stdout;
-        assert!(said.ends_with("Restart these agents with -keyring-file\n"), "{said}");
+        assert!(said.ends_with("follow 'Turning on encryption' in docs/security.md\n"), "{said}");
         let terse = run(serf_command(&["keys", &rpc, flag])).stdout;
         assert!(terse.ends_with("nodes reported failure\n"), "{terse}");
     }

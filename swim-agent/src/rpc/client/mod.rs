@@ -236,13 +236,15 @@ impl ClientError {
             Self::Dial(_, ConnectionRefused | NotFound) => {
                 "\nStart 'swim agent', or use the same -rpc-addr as the agent (127.0.0.1:7373 by default)"
             }
-            Self::Dial(_, UnexpectedEof) => "\nCheck that -rpc-addr names the agent's RPC port, not its gossip port",
+            Self::Dial(_, UnexpectedEof) | Self::Decode(_) => {
+                "\nCheck that -rpc-addr names the agent's RPC port, not its gossip port. If it does, see its log"
+            }
             Self::Dial(_, TimedOut | WouldBlock) | Self::TimedOut => {
                 "\nThe agent does not answer. It may be paused, overloaded or behind a firewall"
             }
             // The protocol has no error codes.
             Self::Refused(text) if text == AUTHENTICATION_REQUIRED => "\nPass -rpc-auth, or set SERF_RPC_AUTH",
-            Self::Dial(..) | Self::Closed | Self::TooLong(_) | Self::Refused(_) | Self::Decode(_) => "",
+            Self::Dial(..) | Self::Closed | Self::TooLong(_) | Self::Refused(_) => "",
         })
     }
 }
