@@ -38,13 +38,14 @@ secure_a_fresh_host() { # the key in the manual's rotation
     both_are_alive
 
     echo '=== the manual: local users'
-    runuser -u nobody -- swim keys -list >/dev/null
+    runuser -u nobody -- swim members
+    fails runuser -u nobody -- swim keys -list
     (
         # shellcheck source=/dev/null
         source ./close-rpc
         both_are_alive
     )
-    fails runuser -u nobody -- swim keys -list
+    fails runuser -u nobody -- swim members
     rm /etc/swim/rpc.json
 
     echo '=== the manual: TLS'
