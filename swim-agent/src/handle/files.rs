@@ -119,10 +119,9 @@ pub(crate) fn write_keyring(path: &Path, ring: &Keyring, earlier: Option<&str>) 
     written
 }
 
-/// Checks whether `replace` could write JSON that begins with `start`, without changing the file. If not, the error text
-/// says why.
-pub(crate) fn check_replaceable(path: &Path, start: &[u8]) -> Result<(), String> {
-    check_is_like(path, start).map_err(|error| io_text(&error))?;
+/// Checks whether a keyring file could be replaced, without changing it. If not, the error text says why.
+pub(crate) fn check_replaceable(path: &Path) -> Result<(), String> {
+    check_is_like(path, b"[").map_err(|error| io_text(&error))?;
     replace::check(path).map_err(|(temporary, error)| format!("open {}: {}", temporary.display(), io_text(&error)))
 }
 
@@ -130,6 +129,13 @@ pub(crate) fn check_replaceable(path: &Path, start: &[u8]) -> Result<(), String>
 pub(super) fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
     check_is_like(path, text)?;
     replace::replace(path, text, Readers::AsBefore)
+}
+
+/// Removes a file with JSON that begins with `start`, unless one of another kind is there. Succeeds if there is none.
+pub(super) fn remove(path: &Path, start: &[u8]) -> io::Result<()> {
+    check_is_like(path, start)?;
+    // A read-only file system refuses even to remove a file that does not exist.
+    if path.try_exists()? { std::fs::remove_file(path) } else { Ok(()) }
 }
 
 /// Checks that `path` holds nothing, or a regular file that begins like the JSON in `text`.
@@ -201,7 +207,7 @@ mod tests {
                     }
                 });
             }
-            scope.spawn(|| (0..100).for_each(|_| assert_eq!(check_replaceable(&path, b"["), Ok(()))));
+            scope.spawn(|| (0..100).for_each(|_| assert_eq!(check_replaceable(&path), Ok(()))));
         });
         assert_eq!(fs::read_dir(&directory).unwrap().count(), 1, "nothing else is left");
     }

@@ -2,9 +2,8 @@
 
 use core::time::Duration;
 use std::collections::BTreeMap;
-use std::fs;
 use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use base64::Engine as _;
@@ -14,8 +13,9 @@ use serde::{Deserialize, Serialize};
 use swim_driver::internal::files::replace::followed;
 use swim_driver::internal::files::{Claim, Predecessor, create_private};
 use swim_tokio::{Cluster, Name, Tokio};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Notify};
 use tokio::task::spawn_blocking;
+use tokio::time::sleep;
 use tracing::{error, info, warn};
 
 use crate::config::json;
@@ -28,18 +28,25 @@ use crate::whole_file;
 /// The values file, if there is one. The lock is held while a value is changed, so that concurrent changes reach the
 /// file and the cluster in the same order.
 #[derive(Debug, Default)]
-pub(crate) struct ValuesFile(Option<(PathBuf, Arc<Mutex<Stored>>)>);
+pub(crate) struct ValuesFile {
+    stored: Option<Arc<Mutex<Stored>>>,
+    /// Wakes the task that [tries again](Self::retry).
+    failed: Arc<Notify>,
+}
 
 #[derive(Debug)]
 struct Stored {
+    path: PathBuf,
     kept: Kept,
     /// The member's name, if the file applies only under that name.
     member: Option<String>,
+    /// Whether `kept` still has to be written.
+    is_due: bool,
     /// `None` if the claim on the snapshot covers the file.
     _claim: Option<Claim>,
 }
 
-/// The values in the file, by key.
+/// The values that belong in the file, by key.
 pub(crate) type Kept = BTreeMap<String, Value>;
 /// The values in a file, and the name of the member that has written it, if the file records one.
 type Contents = (Kept, Option<String>);
@@ -51,6 +58,11 @@ pub(crate) struct Value {
 }
 
 impl ValuesFile {
+    fn new(path: &str, kept: Kept, member: Option<String>, _claim: Option<Claim>) -> Self {
+        let stored = Stored { path: path.into(), kept, member, is_due: false, _claim };
+        Self { stored: Some(Arc::new(Mutex::new(stored))), failed: Arc::default() }
+    }
+
     /// Claims and reads the file at `path`. If `path` is empty, values are not stored. The error text is
     /// ready to print.
     pub(crate) async fn read(path: &str, predecessor: Predecessor, runtime: &Tokio) -> Result<Self, String> {
@@ -58,21 +70,21 @@ impl ValuesFile {
             return Ok(Self::default());
         }
         let claim = predecessor.outwait(runtime, || Claim::take(path.as_ref())).await;
-        let _claim = Some(claim.map_err(|error| format!("Failed to use values file {path}: {error}"))?);
+        let claim = claim.map_err(|error| format!("Failed to use values file {path}: {error}"))?;
         // If it cannot be created, the first change reports that.
         _ = create_private(&followed(path.as_ref()));
         let (kept, _) = read_kept(path)?;
-        Ok(Self(Some((path.into(), Arc::new(Mutex::new(Stored { kept, member: None, _claim }))))))
+        Ok(Self::new(path, kept, None, Some(claim)))
     }
 
     /// Unless a file is configured, uses one beside the `snapshot`, which must have been claimed. If that file is
-    /// unusable, values are not stored, because the user has not asked for it.
+    /// unreadable, values are not stored, because the user has not asked for it.
     pub(crate) fn or_beside(self, snapshot: &str, name: &Name) -> Self {
-        if self.0.is_some() || snapshot.is_empty() {
+        if self.stored.is_some() || snapshot.is_empty() {
             return self;
         }
         let path = format!("{snapshot}.values");
-        let (mut kept, writer) = match files::check_replaceable(path.as_ref(), b"{").and_then(|()| read_kept(&path)) {
+        let (mut kept, writer) = match read_kept(&path) {
             Ok(contents) => contents,
             Err(error) => {
                 warn!(target: "agent", "Values will not survive a restart, because {path} is unusable: {error}. Set -values-file");
@@ -85,7 +97,7 @@ impl ValuesFile {
             info!(target: "agent", "Ignoring the values in {path}, which belong to '{}'", printable(&writer));
             kept.clear();
         }
-        Self(Some((path.into(), Arc::new(Mutex::new(Stored { kept, member: Some(member), _claim: None })))))
+        Self::new(&path, kept, Some(member), None)
     }
 
     /// Only reads the file, if there is one.
@@ -96,9 +108,8 @@ impl ValuesFile {
     /// Publishes the values in the file. Must be called before the tasks of `cluster` first run, so that no other
     /// member sees this one without them.
     pub(crate) fn restore(&self, cluster: &Cluster) {
-        let Some((path, Ok(stored))) = self.0.as_ref().map(|(path, stored)| (path.display(), stored.try_lock())) else {
-            return;
-        };
+        let Some(Ok(stored)) = self.stored.as_ref().map(|stored| stored.try_lock()) else { return };
+        let path = stored.path.display();
         let now = Timestamp::now();
         let mut count = 0;
         for (key, value) in stored.kept.iter().filter(|(_, value)| value.lives_at(now)) {
@@ -112,6 +123,83 @@ impl ValuesFile {
             cluster.keep_values();
             info!(target: "agent", "Restored {count} value(s) from {path}");
         }
+    }
+
+    /// After each failure, tries to write the file until that succeeds. Never returns.
+    pub(crate) async fn retry(&self) {
+        loop {
+            self.failed.notified().await;
+            while self.with(Stored::write_if_due).await.is_err() {
+                sleep(AGAIN).await;
+            }
+        }
+    }
+
+    /// Tries for the last time. Must be called before the snapshot is released, because the file then belongs to the
+    /// next agent.
+    pub(crate) async fn close(&self) {
+        let last = |stored: &mut Stored| stored.write_if_due().inspect_err(|_| stored.is_due = false);
+        self.with(last).await.unwrap_or_else(|error| error!(target: "agent", "{error}"));
+    }
+
+    /// Does `work` on another thread, because a slow disk must not delay probes. It goes on if this future is dropped.
+    /// Does nothing if there is no file.
+    async fn with(&self, work: impl FnOnce(&mut Stored) -> Result<(), String> + Send + 'static) -> Result<(), String> {
+        let Some(stored) = &self.stored else { return Ok(()) };
+        let mut stored = Arc::clone(stored).lock_owned().await;
+        let failed = Arc::clone(&self.failed);
+        let done = spawn_blocking(move || {
+            let was_due = stored.is_due;
+            let result = work(&mut stored);
+            if stored.is_due && !was_due {
+                failed.notify_one();
+            }
+            result
+        });
+        done.await.unwrap_or_else(|error| Err(error.to_string()))
+    }
+}
+
+impl Stored {
+    /// Stores a change and publishes it. The file comes first, because what others have seen cannot be taken back.
+    fn change(&mut self, changed: Kept, publish: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
+        let written = self.write(&changed);
+        if let Err(error) = &written {
+            // The user has not asked for the default file, so it stops no change, unless old values would return.
+            if self.member.is_none() || files::remove(&self.path, b"{").is_err() {
+                return written;
+            }
+            if !self.is_due {
+                warn!(target: "agent", "Values will not survive a restart until their file can be written. {error}");
+            }
+        }
+        self.is_due = written.is_err();
+        if let Err(refusal) = publish() {
+            self.is_due = self.write(&self.kept).inspect_err(|error| error!(target: "agent", "{error}")).is_err();
+            return Err(refusal);
+        }
+        self.kept = changed;
+        Ok(())
+    }
+
+    fn write_if_due(&mut self) -> Result<(), String> {
+        if self.is_due {
+            self.write(&self.kept)?;
+            self.is_due = false;
+        }
+        Ok(())
+    }
+
+    fn write(&self, kept: &Kept) -> Result<(), String> {
+        let path = self.path.display();
+        encode(kept, self.member.as_deref())
+            .map_err(io::Error::from)
+            .and_then(|text| files::replace(&self.path, &text))
+            .map_err(|error| format!("Failed to write values file {path}: {}", io_text(&error)))?;
+        if self.is_due {
+            info!(target: "agent", "Wrote values file {path}, which could not be written before");
+        }
+        Ok(())
     }
 }
 
@@ -138,38 +226,21 @@ impl Agent {
         bytes: Option<Vec<u8>>,
         lifetime: Option<Duration>,
     ) -> Result<(), String> {
-        let Some((path, stored)) = &self.values_file.0 else {
+        if self.values_file.stored.is_none() {
             return publish(&self.cluster, &key, bytes.as_deref(), lifetime);
-        };
-        let mut stored = Arc::clone(stored).lock_owned().await;
-        let path = path.clone();
+        }
         let cluster = self.cluster.clone();
-        // Use another thread, because a slow disk must not delay probes. It goes on if this future is dropped.
-        let changed = spawn_blocking(move || {
-            let Stored { kept, member, .. } = &mut *stored;
+        let change = move |stored: &mut Stored| {
             let now = Timestamp::now();
-            let mut changed = kept.clone();
+            let mut changed = stored.kept.clone();
             changed.retain(|other, value| *other != key && value.lives_at(now));
             if let Some(bytes) = bytes.clone() {
                 let expires = lifetime.and_then(|lifetime| now.checked_add(lifetime).ok());
                 changed.insert(key.clone(), Value { bytes, expires });
             }
-            // The file comes first, because what others have seen cannot be taken back.
-            if let Err(error) = write(&path, &changed, member.as_deref()) {
-                // The user has not asked for the default file, so it stops no change, unless old values would return.
-                if member.is_none() || fs::remove_file(&path).is_err_and(|error| error.kind() != ErrorKind::NotFound) {
-                    return Err(error);
-                }
-                warn!(target: "agent", "Values will not survive a restart. {error}");
-            }
-            if let Err(refusal) = publish(&cluster, &key, bytes.as_deref(), lifetime) {
-                write(&path, kept, member.as_deref()).unwrap_or_else(|error| error!(target: "agent", "{error}"));
-                return Err(refusal);
-            }
-            *kept = changed;
-            Ok(())
-        });
-        changed.await.unwrap_or_else(|error| Err(error.to_string()))
+            stored.change(changed, || publish(&cluster, &key, bytes.as_deref(), lifetime))
+        };
+        self.values_file.with(change).await
     }
 }
 
@@ -180,11 +251,6 @@ fn publish(cluster: &Cluster, key: &str, bytes: Option<&[u8]>, lifetime: Option<
         (None, _) => cluster.remove(key),
     };
     published.map_err(value_text)
-}
-
-fn write(path: &Path, kept: &Kept, member: Option<&str>) -> Result<(), String> {
-    let written = encode(kept, member).map_err(io::Error::from).and_then(|text| files::replace(path, &text));
-    written.map_err(|error| format!("Failed to write values file {}: {}", path.display(), io_text(&error)))
 }
 
 #[derive(Serialize, Deserialize)]
@@ -237,11 +303,15 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Contents, String> {
     Ok((values.into_iter().map(value).collect::<Result<_, String>>()?, member))
 }
 
+/// Time after which a failed write is tried again.
+const AGAIN: Duration = Duration::from_secs(5);
 /// The version of the file's format.
 const VERSION: u64 = 1;
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     /// The example in the manual is what the agent writes.

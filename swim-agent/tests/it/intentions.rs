@@ -92,21 +92,47 @@ fn values_are_stored_beside_the_snapshot_for_one_name() {
         assert_eq!(said.stdout.contains("disk"), has_value, "{name}: {said:?}");
     }
 
-    // The directory is in the way of the file's next version.
-    let mut agent = Agent::start("a", &[&snapshot]);
-    std::fs::create_dir_all(files.path().join("snapshot.values.new/full")).unwrap();
-    assert_eq!(agent.swim("set", &["maintenance", "over"]).code, Some(0));
-    agent.wait_for("Values will not survive a restart");
-    assert!(agent.swim("get", &["maintenance"]).stdout.contains("over"));
-    assert!(!files.path().join("snapshot.values").exists(), "the old value must not come back");
-    drop(agent);
-    std::fs::remove_dir_all(files.path().join("snapshot.values.new")).unwrap();
-
+    let agent = Agent::start("a", &[&snapshot]);
     let other = files.write("snapshot.values", "somebody's notes");
+    assert!(agent.swim("set", &["maintenance", "over"]).stdout.contains("the existing file has other content"));
+    drop(agent);
     let mut agent = Agent::start("a", &[&snapshot]);
     agent.wait_for("Values will not survive a restart");
     assert_eq!(agent.swim("set", &["maintenance", "disk"]).code, Some(0));
     assert_eq!(std::fs::read_to_string(other).unwrap(), "somebody's notes");
+}
+
+#[test]
+fn values_are_stored_as_soon_as_their_default_file_can_be_written() {
+    for stops_at_once in [false, true] {
+        let files = Directory::new("late-values");
+        let snapshot = format!("-snapshot={}", files.path().join("snapshot").display());
+        assert_eq!(Agent::start("a", &[&snapshot]).swim("set", &["shards", "1-9"]).code, Some(0));
+
+        // This directory is in the way of the file's next version.
+        let obstacle = files.path().join("snapshot.values.new");
+        std::fs::create_dir(&obstacle).unwrap();
+        let mut agent = Agent::start("a", &[&snapshot]);
+        assert!(agent.swim("get", &["shards"]).stdout.contains("1-9"));
+        assert_eq!(agent.swim("set", &["maintenance", "disk"]).code, Some(0));
+        agent.wait_for("Values will not survive a restart until");
+        assert!(agent.swim("get", &["maintenance"]).stdout.contains("disk"));
+        assert!(!files.path().join("snapshot.values").exists(), "outdated values must not come back");
+        assert_eq!(agent.swim("set", &["refused", &"x".repeat(50 << 10)]).code, Some(1));
+
+        std::fs::remove_dir(obstacle).unwrap();
+        if stops_at_once {
+            agent.swim("leave", &[]);
+            agent.ended();
+        }
+        agent.wait_for("Wrote values file");
+        drop(agent);
+        let agent = Agent::start("a", &[&snapshot]);
+        for (key, value) in [("shards", "1-9"), ("maintenance", "disk")] {
+            assert!(agent.swim("get", &[key]).stdout.contains(value), "{key}");
+        }
+        assert!(!agent.swim("get", &["refused"]).stdout.contains("xxx"));
+    }
 }
 
 #[test]
