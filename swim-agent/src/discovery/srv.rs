@@ -303,6 +303,14 @@ mod tests {
         }
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn silent_nameservers_are_blamed_when_the_time_is_up() {
+        let silent = std::net::UdpSocket::bind((LOCALHOST, 0)).unwrap();
+        let services = Services::new(vec![silent.local_addr().unwrap(); SERVERS_MAX]);
+        let cause = services.targets("_a._tcp.example", LOCALHOST).await.unwrap_err();
+        assert_eq!(cause.to_string(), ": no answer within 15s. Check that all nameservers are reachable");
+    }
+
     #[test]
     fn ways_to_write_a_nameserver() {
         #[rustfmt::skip]

@@ -35,6 +35,9 @@ fn with_the_two_ports_mixed_up() {
         assert!(said.contains("\nCheck that -rpc-addr names the agent's RPC port"), "{said}");
     }
     alert.join().unwrap();
+
+    let said = agent.swim("join", &[&agent.rpc.to_string()]).stdout;
+    assert!(said.contains("is its gossip port"), "{said}");
 }
 
 #[test]

@@ -104,7 +104,8 @@ pub(crate) async fn connect<R: Runtime>(
     match TlsConnector::from(credentials.client.clone()).connect(endpoint.names.indicated.clone(), raw.clone()).await {
         Ok(stream) => secure(endpoint, credentials, stream.into(), peer),
         Err(error) if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => {
-            let text = "the peer closed the connection during the handshake: it runs without TLS, or is overloaded";
+            let text = "the peer closed the connection during the handshake: it runs without TLS, is overloaded, or \
+                        has another gossip port";
             Err(Refusal { is_doubtful: true, ..Refusal::new(text) }.into())
         }
         Err(error) => {

@@ -222,6 +222,8 @@ fn both_sides_log_a_peer_without_tls() {
     assert!(secure.swim("join", &[&plain.bind.to_string()]).stdout.contains("it runs without TLS"));
     plain.wait_for("failed: the peer uses TLS, but this member does not");
     secure.wait_for(&format!("TLS connection to {} failed: the peer closed", plain.bind));
+    let said = secure.swim("join", &[&plain.rpc.to_string()]).stdout;
+    assert!(said.contains("has another gossip port"), "{said}");
 
     ca.write("a.pem", "");
     secure.signal("HUP");
