@@ -307,8 +307,8 @@ mod tests {
     async fn silent_nameservers_are_blamed_when_the_time_is_up() {
         let silent = std::net::UdpSocket::bind((LOCALHOST, 0)).unwrap();
         let services = Services::new(vec![silent.local_addr().unwrap(); SERVERS_MAX]);
-        let cause = services.targets("_a._tcp.example", LOCALHOST).await.unwrap_err();
-        assert_eq!(cause.to_string(), ": no answer within 15s. Check that all nameservers are reachable");
+        let (found, ()) = tokio::join!(services.targets("_a._tcp.example", LOCALHOST), tokio::time::advance(LIMIT));
+        assert_eq!(found.unwrap_err().to_string(), ": no answer within 15s. Check that all nameservers are reachable");
     }
 
     #[test]
