@@ -5,6 +5,7 @@
 //! file of another kind that has appeared since.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
@@ -131,11 +132,26 @@ pub(super) fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
     replace::replace(path, text, Readers::AsBefore)
 }
 
-/// Removes a file with JSON that begins with `start`, unless one of another kind is there. Succeeds if there is none.
-pub(super) fn remove(path: &Path, start: &[u8]) -> io::Result<()> {
+/// Takes `step` and removes the file, or does neither. The file, if there is one, must have JSON that begins with
+/// `start`. Returns the result of `step`.
+pub(super) fn remove_with(
+    path: &Path,
+    start: &[u8],
+    step: impl FnOnce() -> Result<(), String>,
+) -> io::Result<Result<(), String>> {
     check_is_like(path, start)?;
-    // A read-only file system refuses even to remove a file that does not exist.
-    if path.try_exists()? { std::fs::remove_file(path) } else { Ok(()) }
+    if !path.try_exists()? {
+        return Ok(step());
+    }
+    // Unlike a removal, this can be undone on a full disk.
+    let aside = replace::suffixed(path, ".swim-old");
+    fs::rename(path, &aside)?;
+    let result = step();
+    match result {
+        Ok(()) => _ = fs::remove_file(aside),
+        Err(_) => fs::rename(aside, path)?,
+    }
+    Ok(result)
 }
 
 /// Checks that `path` holds nothing, or a regular file that begins like the JSON in `text`.
@@ -157,7 +173,6 @@ fn check_is_like(path: &Path, text: &[u8]) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
     #[cfg(unix)]
     use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
     use std::path::PathBuf;

@@ -163,20 +163,25 @@ impl ValuesFile {
 impl Stored {
     /// Stores a change and publishes it. The file comes first, because what others have seen cannot be taken back.
     fn change(&mut self, changed: Kept, publish: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
-        let written = self.write(&changed);
-        if let Err(error) = &written {
+        match self.write(&changed) {
+            Ok(()) => {
+                self.is_due = false;
+                if let Err(refusal) = publish() {
+                    let undone = self.write(&self.kept).inspect_err(|error| error!(target: "agent", "{error}"));
+                    self.is_due = undone.is_err();
+                    return Err(refusal);
+                }
+            }
+            Err(error) if self.member.is_none() => return Err(error),
             // The user has not asked for the default file, so it stops no change, unless old values would return.
-            if self.member.is_none() || files::remove(&self.path, b"{").is_err() {
-                return written;
+            Err(error) => {
+                files::remove_with(&self.path, b"{", publish)
+                    .map_err(|_| format!("{error}. Move that file away, or set -values-file"))??;
+                if !self.is_due {
+                    warn!(target: "agent", "Values will not survive a restart until their file can be written. {error}");
+                }
+                self.is_due = true;
             }
-            if !self.is_due {
-                warn!(target: "agent", "Values will not survive a restart until their file can be written. {error}");
-            }
-        }
-        self.is_due = written.is_err();
-        if let Err(refusal) = publish() {
-            self.is_due = self.write(&self.kept).inspect_err(|error| error!(target: "agent", "{error}")).is_err();
-            return Err(refusal);
         }
         self.kept = changed;
         Ok(())

@@ -94,7 +94,7 @@ fn values_are_stored_beside_the_snapshot_for_one_name() {
 
     let agent = Agent::start("a", &[&snapshot]);
     let other = files.write("snapshot.values", "somebody's notes");
-    assert!(agent.swim("set", &["maintenance", "over"]).stdout.contains("the existing file has other content"));
+    assert!(agent.swim("set", &["maintenance", "over"]).stdout.contains("not overwritten. Move that file away"));
     drop(agent);
     let mut agent = Agent::start("a", &[&snapshot]);
     agent.wait_for("Values will not survive a restart");
@@ -107,18 +107,22 @@ fn values_are_stored_as_soon_as_their_default_file_can_be_written() {
     for stops_at_once in [false, true] {
         let files = Directory::new("late-values");
         let snapshot = format!("-snapshot={}", files.path().join("snapshot").display());
-        assert_eq!(Agent::start("a", &[&snapshot]).swim("set", &["shards", "1-9"]).code, Some(0));
+        // Only one such value fits.
+        let half = "x".repeat(40_000);
+        assert_eq!(Agent::start("a", &[&snapshot]).swim("set", &["first", &half]).code, Some(0));
 
         // This directory is in the way of the file's next version.
         let obstacle = files.path().join("snapshot.values.new");
         std::fs::create_dir(&obstacle).unwrap();
         let mut agent = Agent::start("a", &[&snapshot]);
-        assert!(agent.swim("get", &["shards"]).stdout.contains("1-9"));
+        assert!(agent.swim("set", &["second", &half]).stdout.contains("all values together"));
+        assert!(files.path().join("snapshot.values").exists(), "a refused change must change nothing");
         assert_eq!(agent.swim("set", &["maintenance", "disk"]).code, Some(0));
         agent.wait_for("Values will not survive a restart until");
         assert!(agent.swim("get", &["maintenance"]).stdout.contains("disk"));
         assert!(!files.path().join("snapshot.values").exists(), "outdated values must not come back");
-        assert_eq!(agent.swim("set", &["refused", &"x".repeat(50 << 10)]).code, Some(1));
+        assert!(!files.path().join("snapshot.values.swim-old").exists());
+        assert_eq!(agent.swim("set", &["maintenance", "disk-full"]).code, Some(0));
 
         std::fs::remove_dir(obstacle).unwrap();
         if stops_at_once {
@@ -128,10 +132,9 @@ fn values_are_stored_as_soon_as_their_default_file_can_be_written() {
         agent.wait_for("Wrote values file");
         drop(agent);
         let agent = Agent::start("a", &[&snapshot]);
-        for (key, value) in [("shards", "1-9"), ("maintenance", "disk")] {
+        for (key, value) in [("first", "xxx"), ("maintenance", "disk-full")] {
             assert!(agent.swim("get", &[key]).stdout.contains(value), "{key}");
         }
-        assert!(!agent.swim("get", &["refused"]).stdout.contains("xxx"));
     }
 }
 
