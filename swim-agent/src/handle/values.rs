@@ -176,7 +176,7 @@ impl Stored {
             // The user has not asked for the default file, so it stops no change, unless old values would return.
             Err(error) => {
                 files::remove_with(&self.path, b"{", publish)
-                    .map_err(|_| format!("{error}. Move that file away, or set -values-file"))??;
+                    .map_err(|_| format!("{error}. Correct that, or restart with -values-file"))??;
                 if !self.is_due {
                     warn!(target: "agent", "Values will not survive a restart until their file can be written. {error}");
                 }

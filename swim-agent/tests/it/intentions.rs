@@ -94,7 +94,7 @@ fn values_are_stored_beside_the_snapshot_for_one_name() {
 
     let agent = Agent::start("a", &[&snapshot]);
     let other = files.write("snapshot.values", "somebody's notes");
-    assert!(agent.swim("set", &["maintenance", "over"]).stdout.contains("not overwritten. Move that file away"));
+    assert!(agent.swim("set", &["maintenance", "over"]).stdout.contains("not overwritten. Correct that, or restart"));
     drop(agent);
     let mut agent = Agent::start("a", &[&snapshot]);
     agent.wait_for("Values will not survive a restart");
