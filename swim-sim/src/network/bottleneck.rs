@@ -25,6 +25,7 @@ impl SharedQueue {
     }
 
     /// When everything that is queued has been sent.
+    #[cfg(feature = "lab")]
     pub(super) fn drained_at(&self) -> Instant {
         self.free_at
     }

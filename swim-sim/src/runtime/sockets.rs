@@ -138,6 +138,7 @@ impl Simulated {
 
 impl Simulated {
     /// The clock of the simulation, which no suspend stops.
+    #[cfg(feature = "lab")]
     pub(crate) fn clock(&self) -> StdInstant {
         self.kernel.clock()
     }

@@ -2,8 +2,6 @@
 
 use core::time::Duration;
 
-use swim_core::Instant;
-
 use super::host::Arrival;
 use super::{HostId, Scheduled, World};
 
@@ -16,7 +14,8 @@ impl World {
     }
 
     /// When a slow host has handled what waits in its inbox. That keeps its time even if the host is fast again.
-    pub(crate) fn busy_until(&self, id: HostId) -> Instant {
+    #[cfg(feature = "lab")]
+    pub(crate) fn busy_until(&self, id: HostId) -> swim_core::Instant {
         self.host(id).busy_until
     }
 
