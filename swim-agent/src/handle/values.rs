@@ -32,6 +32,8 @@ pub(crate) struct ValuesFile {
     stored: Option<Arc<Mutex<Stored>>>,
     /// Wakes the task that [tries again](Self::retry).
     failed: Arc<Notify>,
+    /// Why no value may change: the default file could not be read at the start.
+    refusal: Option<String>,
 }
 
 #[derive(Debug)]
@@ -60,7 +62,7 @@ pub(crate) struct Value {
 impl ValuesFile {
     fn new(path: &str, kept: Kept, member: Option<String>, _claim: Option<Claim>) -> Self {
         let stored = Stored { path: path.into(), kept, member, is_due: false, _claim };
-        Self { stored: Some(Arc::new(Mutex::new(stored))), failed: Arc::default() }
+        Self { stored: Some(Arc::new(Mutex::new(stored))), ..Self::default() }
     }
 
     /// Claims and reads the file at `path`. If `path` is empty, values are not stored. The error text is
@@ -78,7 +80,8 @@ impl ValuesFile {
     }
 
     /// Unless a file is configured, uses one beside the `snapshot`, which must have been claimed. If that file is
-    /// unreadable, values are not stored, because the user has not asked for it.
+    /// unusable, the agent still starts, because the user has not asked for it. But it refuses changes, which would be
+    /// lost at the next start, and replaced by old values once the file has been repaired.
     pub(crate) fn or_beside(self, snapshot: &str, name: &Name) -> Self {
         if self.stored.is_some() || snapshot.is_empty() {
             return self;
@@ -87,8 +90,9 @@ impl ValuesFile {
         let (mut kept, writer) = match read_kept(&path) {
             Ok(contents) => contents,
             Err(error) => {
-                warn!(target: "agent", "Values will not survive a restart, because {path} is unusable: {error}. Set -values-file");
-                return self;
+                let refusal = format!("{error}. Correct or remove the file, and restart the agent");
+                warn!(target: "agent", "This agent has no values, and refuses to set any. {refusal}");
+                return Self { refusal: Some(refusal), ..self };
             }
         };
         // The snapshot's directory may have been copied from another host.
@@ -176,7 +180,7 @@ impl Stored {
             // The user has not asked for the default file, so it stops no change, unless old values would return.
             Err(error) => {
                 files::remove_with(&self.path, b"{", publish)
-                    .map_err(|_| format!("{error}. Correct that, or restart with -values-file"))??;
+                    .map_err(|_| format!("{error}. Correct that, and try again"))??;
                 if !self.is_due {
                     warn!(target: "agent", "Values will not survive a restart until their file can be written. {error}");
                 }
@@ -231,6 +235,9 @@ impl Agent {
         bytes: Option<Vec<u8>>,
         lifetime: Option<Duration>,
     ) -> Result<(), String> {
+        if let Some(refusal) = &self.values_file.refusal {
+            return Err(refusal.clone());
+        }
         if self.values_file.stored.is_none() {
             return publish(&self.cluster, &key, bytes.as_deref(), lifetime);
         }

@@ -94,12 +94,29 @@ fn values_are_stored_beside_the_snapshot_for_one_name() {
 
     let agent = Agent::start("a", &[&snapshot]);
     let other = files.write("snapshot.values", "somebody's notes");
-    assert!(agent.swim("set", &["maintenance", "over"]).stdout.contains("not overwritten. Correct that, or restart"));
-    drop(agent);
-    let mut agent = Agent::start("a", &[&snapshot]);
-    agent.wait_for("Values will not survive a restart");
-    assert_eq!(agent.swim("set", &["maintenance", "disk"]).code, Some(0));
+    let said = agent.swim("set", &["maintenance", "over"]).stdout;
+    assert!(said.contains("not overwritten. Correct that, and try again"), "{said}");
     assert_eq!(std::fs::read_to_string(other).unwrap(), "somebody's notes");
+}
+
+#[test]
+fn no_value_changes_while_the_default_file_is_unusable() {
+    let files = Directory::new("unusable-values");
+    let snapshot = format!("-snapshot={}", files.path().join("snapshot").display());
+    assert_eq!(Agent::start("a", &[&snapshot]).swim("set", &["maintenance", "disk"]).code, Some(0));
+    let intact = std::fs::read_to_string(files.path().join("snapshot.values")).unwrap();
+    let damaged = intact.replacen(',', "", 1);
+    let file = files.write("snapshot.values", &damaged);
+
+    let agent = Agent::start("a", &[&snapshot]);
+    let said = agent.swim("set", &["maintenance", "over"]);
+    assert!(said.code == Some(1) && said.stdout.contains("Correct or remove the file, and restart"), "{said:?}");
+    assert!(!agent.swim("get", &["maintenance"]).stdout.contains("over"));
+    assert_eq!(std::fs::read_to_string(file).unwrap(), damaged);
+    drop(agent);
+
+    files.write("snapshot.values", &intact);
+    assert!(Agent::start("a", &[&snapshot]).swim("get", &["maintenance"]).stdout.contains("disk"));
 }
 
 #[test]
