@@ -1,7 +1,7 @@
 //! Replaces a small JSON file as a whole. Several members may share it.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
 use serde::de::IgnoredAny;
@@ -115,15 +115,17 @@ pub(crate) fn may_write_over(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::ResourceBusy | ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem)
 }
 
-/// Overwrites a file in place. Does not truncate it first: if the disk were then full, both the old text and the new
-/// one would be lost. If the new text is shorter, spaces fill the rest until the file is cut to its new length. JSON
-/// allows spaces at the end.
+/// Overwrites a file in place. The file first grows to the length of the new text, and is only cut at the end, so that
+/// a full disk cannot leave half a text. Spaces fill the rest meanwhile, because JSON allows them at the end.
 fn write_over(path: &Path, text: &[u8]) -> io::Result<()> {
     // Members that share the file must not write to it at the same time.
     let mut file = open_locked(path)?;
     let old_len = usize::try_from(file.metadata()?.len()).unwrap_or_default();
     // Wipe this copy from memory after use, because the text may contain keys.
     let mut padded = Zeroizing::new(vec![b' '; old_len.max(text.len())]);
+    file.seek(SeekFrom::End(0))?;
+    file.write_all(&padded[old_len..]).inspect_err(|_| _ = file.set_len(old_len as u64))?;
+    file.rewind()?;
     padded[..text.len()].copy_from_slice(text);
     file.write_all(&padded)?;
     file.set_len(text.len() as u64)?;
@@ -157,6 +159,23 @@ mod tests {
         assert_eq!(fs::read_to_string(&path).unwrap(), "{}");
         write_over(&path, b"{\"role\": \"db\"}").unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), "{\"role\": \"db\"}");
+    }
+
+    /// A file in memory that is sealed against growth stands for a full disk. The texts are long, because Linux checks
+    /// the seal for up to 2 MiB at a time, and would refuse a short one as a whole.
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn a_file_that_cannot_grow_stays_whole() {
+        use std::os::fd::AsRawFd as _;
+
+        use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, memfd_create};
+        let file = memfd_create("keys.json", MemfdFlags::ALLOW_SEALING).unwrap();
+        let path = PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()));
+        let (old, new) = (format!("[{:?}]", "a".repeat(5 << 20)), format!("[{:?}]", "b".repeat(6 << 20)));
+        fs::write(&path, &old).unwrap();
+        fcntl_add_seals(&file, SealFlags::GROW).unwrap();
+        write_over(&path, new.as_bytes()).unwrap_err();
+        assert!(fs::read_to_string(&path).unwrap() == old, "the old text has changed");
     }
 
     /// A shared file may have to be overwritten in place. In this case too, it ends up with the complete text of one
