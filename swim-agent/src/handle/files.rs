@@ -139,6 +139,7 @@ pub(super) fn remove_with(
     start: &[u8],
     step: impl FnOnce() -> Result<(), String>,
 ) -> io::Result<Result<(), String>> {
+    let path = &replace::followed(path);
     check_is_like(path, start)?;
     if !path.try_exists()? {
         return Ok(step());
@@ -203,6 +204,16 @@ mod tests {
         let read = read_tags(&path).unwrap().unwrap();
         assert_eq!(read.into_iter().collect::<Tags>(), tags);
         assert_eq!(fs::read_dir(&directory).unwrap().count(), 1, "nothing else is left");
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn a_removal_keeps_the_link_to_the_file() {
+        let directory = tempdir().unwrap();
+        let (target, link) = (file(&directory, "target", "{}"), directory.path().join("link"));
+        std::os::unix::fs::symlink(&target, &link).unwrap();
+        remove_with(&link, b"{", || Ok(())).unwrap().unwrap();
+        assert!(link.is_symlink() && !target.exists());
     }
 
     /// Agents may share a keyring file, and one may start while another writes.
