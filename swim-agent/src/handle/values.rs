@@ -86,7 +86,7 @@ impl ValuesFile {
         if self.stored.is_some() || snapshot.is_empty() {
             return self;
         }
-        let path = format!("{snapshot}.values");
+        let path = beside(snapshot);
         let (mut kept, writer) = match read_kept(&path) {
             Ok(contents) => contents,
             Err(error) => {
@@ -107,6 +107,11 @@ impl ValuesFile {
     /// Only reads the file, if there is one.
     pub(crate) fn check(path: &str) -> Result<(), String> {
         if path.is_empty() { Ok(()) } else { read_kept(path).map(drop) }
+    }
+
+    /// Only reads the default file, if there is a snapshot.
+    pub(crate) fn check_beside(snapshot: &str) -> Result<(), String> {
+        if snapshot.is_empty() { Ok(()) } else { Self::check(&beside(snapshot)) }
     }
 
     /// Publishes the values in the file. Must be called before the tasks of `cluster` first run, so that no other
@@ -210,6 +215,11 @@ impl Stored {
         }
         Ok(())
     }
+}
+
+/// The path of the default file.
+fn beside(snapshot: &str) -> String {
+    format!("{snapshot}.values")
 }
 
 fn read_kept(path: &str) -> Result<Contents, String> {

@@ -107,6 +107,8 @@ fn no_value_changes_while_the_default_file_is_unusable() {
     let intact = std::fs::read_to_string(files.path().join("snapshot.values")).unwrap();
     let damaged = intact.replacen(',', "", 1);
     let file = files.write("snapshot.values", &damaged);
+    let said = swim(&["validate", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0", &snapshot]);
+    assert!(said.code == Some(0) && said.stderr.contains("would refuse to set values"), "{said:?}");
 
     let agent = Agent::start("a", &[&snapshot]);
     let said = agent.swim("set", &["maintenance", "over"]);
