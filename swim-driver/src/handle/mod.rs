@@ -26,7 +26,7 @@ mod journals;
 pub(crate) mod keys;
 #[doc(hidden)]
 pub mod metric_table;
-#[cfg(any(feature = "metrics", feature = "metrics-0-25"))]
+#[cfg(feature = "metrics-0-25")]
 pub(crate) mod metrics;
 mod own_streams;
 pub(crate) mod start;
