@@ -30,7 +30,7 @@ fn check(launch: &Launch, console: &Console, warn: fn(&str)) -> Result<(), Strin
     let mut plan = Plan::new(launch, console)?;
     Log::new(console.clone(), Level::Warn, plan.log_format, None).install();
     plan.complete()?;
-    protections::check(&plan.settings, &plan.options.config.wire.keyring)?;
+    protections::check(&plan.settings, &plan.options.config.wire.keyring, warn)?;
     ValuesFile::check(&plan.settings.values_file)?;
     if plan.settings.values_file.is_empty()
         && let Err(error) = ValuesFile::check_beside(&plan.settings.snapshot_path)

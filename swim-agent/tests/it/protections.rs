@@ -104,6 +104,23 @@ fn the_reload_of_a_unit_fails_if_a_protection_needs_a_restart() {
     }
 }
 
+/// After a package upgrade, the agent of the earlier build is still running. Here it has the process ID 1.
+#[test]
+fn the_reload_of_a_unit_compares_the_settings_of_another_build() {
+    let directory = Directory::new("unit-upgraded");
+    let reload = |flag: &str| {
+        let mut validate = command(&["validate", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0", flag]);
+        validate.env("RUNTIME_DIRECTORY", directory.path()).env("MAINPID", "1");
+        run(validate)
+    };
+    directory.write("swim-settings.1", "label 0123456789abcdef\n");
+    let said = reload("-label=blue");
+    assert!(said.code == Some(0) && said.stderr.contains("cannot compare"), "{said:?}");
+
+    directory.write("swim-protections.1", r#"{"label": "blue", "unknown_today": true}"#);
+    assert_eq!([reload("-label=blue").code, reload("-label=green").code], [Some(0), Some(1)]);
+}
+
 #[test]
 fn the_reload_of_a_unit_fails_if_its_keys_were_replaced_but_not_after_a_rotation() {
     let directory = Directory::new("unit-keys");
