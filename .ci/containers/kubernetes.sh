@@ -88,7 +88,8 @@ play_kubernetes() {
     step 'kubernetes.yaml: replaces the manifest of the last release'
     quietly kubectl apply --filename=/released.yaml
     pods_list '3 alive'
-    quietly bash -e -o pipefail -c "$(block label-mode | sed s/kubernetes-snapshot/kubernetes/)"
+    quietly kubectl apply --filename=swim-agent/dist/kubernetes.yaml
+    quietly kubectl rollout status statefulset swim --timeout=300s
     pods_list '3 alive'
     operate kubernetes.yaml
 
