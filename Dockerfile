@@ -1,6 +1,6 @@
 # The image of the agent. docs/install.md explains how to build and run it.
 
-FROM docker.io/library/rust:1-slim-bookworm AS build
+FROM docker.io/library/rust:1.100-slim-bookworm AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends python3
 WORKDIR /src
 COPY . .
