@@ -1,9 +1,9 @@
 //! Tests queries that are sent only to the members that they name: `docs/protocol/serf.md` section 10.8.
 
+use core::assert_matches;
 use core::time::Duration;
 
 use swim_core::{Codec, CommandId, Event, Query, Reply, Transport};
-use swim_sim::internal::VERSIONS;
 use swim_sim::network::{Fault, Route};
 use swim_sim::rng::Rng;
 use swim_sim::{Latency, TestNet, ms, secs};
@@ -124,18 +124,6 @@ fn only_a_query_to_a_few_live_members_is_not_broadcast() {
 }
 
 #[test]
-fn queries_are_broadcast_while_a_member_reads_no_stamps() {
-    let mut net = cluster(4, SEED, Codec::Native);
-    let (old, mut versions) = (net.puppet("old"), VERSIONS);
-    versions.features = 0b1000_0101; // As in 0.1.8.
-    net.tell(&old, "n1", old.alive_with(1, b"", Some(versions)));
-    net.run_for(ms(10));
-    request(&mut net, "n1", "n2");
-    net.run_for(secs(1));
-    assert_eq!(net.stats("n3").queries, 1);
-}
-
-#[test]
 fn each_query_of_a_burst_arrives_once_despite_loss_and_copies() {
     for (transport, members) in [(Transport::Udp, 6), (Transport::Tcp, 36)] {
         let mut net = TestNet::tuned(members, SEED, move |config| config.transport = transport).converged();
@@ -176,7 +164,7 @@ fn a_query_stays_behind_events_and_values() {
             }
             assert!(request(&mut net, "n1", &to) < ms(200) || loss > 0.0);
             let events = net.events(&to);
-            assert!(matches!(events, [_, (_, Event::Query { .. })]), "{events:?}");
+            assert_matches!(events, [_, (_, Event::Query { .. })]);
             net.run_for(secs(1));
         }
     }

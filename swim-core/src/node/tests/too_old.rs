@@ -8,8 +8,8 @@ use crate::versions::Versions;
 use crate::wire::frames::{FrameReader, Side, frame_with_nonce};
 use crate::wire::message::{Alive, Entry, PushPullHeader, StreamMessage};
 
-/// The features that 0.1.1 and 0.1.2 announce.
-const TOO_OLD: [u32; 2] = [0b001, 0b101];
+/// The features that 0.1.1, 0.1.2 and 0.1.8 announce.
+const TOO_OLD: [u32; 3] = [0b001, 0b101, 0b1000_0101];
 
 fn versions(net: &mut Net, features: u32) -> Option<Versions> {
     Some(Versions { features, ..net.node(1).node().local().versions() })
@@ -69,7 +69,7 @@ fn announce_with(net: &mut Net, features: u32) {
 fn the_join_of_an_old_member_is_answered_with_an_error() {
     for features in TOO_OLD {
         let mut net = Net::of(1, &wire::Config::native());
-        assert_eq!(join_with(&mut net, features).unwrap(), b"too old; upgrade to 0.1.8 first");
+        assert_eq!(join_with(&mut net, features).unwrap(), b"too old; upgrade to 0.2.0 first");
         assert_eq!(net.status(1, 9), None);
     }
     for features in [0, Protocol::Native.features()] {
@@ -92,7 +92,7 @@ fn a_join_of_an_old_seed_fails() {
         node.handle_stream(now, id, StreamInput::Opened);
         node.handle_stream(now, id, StreamInput::Data(&answer));
         let Some((_, Reply::SeedFailed(_, error))) = node.poll_reply() else { panic!("the seed is accepted") };
-        assert!(alloc::format!("{error}").contains("upgrade it to 0.1.8"), "{error}");
+        assert!(alloc::format!("{error}").contains("upgrade it to 0.2.0"), "{error}");
     }
 }
 
@@ -104,7 +104,7 @@ fn only_the_replay_of_an_old_recording_accepts_an_old_member() {
         assert_eq!(net.status(1, 9), None);
 
         let recorded = net.nodes.remove(&address(1)).unwrap().into_sink();
-        for (build, is_listed) in [("0.1.0", true), ("0.1.2", true), ("0.1.8", true), ("0.2.0", false)] {
+        for (build, is_listed) in [("0.1.0", true), ("0.1.8", true), ("0.2.0", true), ("0.3.0", false)] {
             let (own, inputs) = header(&recorded).unwrap();
             let mut trace = Vec::new();
             write_header(&Header { build: build.into(), ..own }, &mut trace);
