@@ -19,8 +19,8 @@ use serde::{Deserialize, Serialize};
 /// // What a driver does:
 /// let origin = std::time::Instant::now();
 /// let now = || Instant::after_origin(origin.elapsed());
-/// let due = now() + Duration::from_secs(60);
-/// assert!(due - now() <= Duration::from_secs(60));
+/// let due = now() + Duration::from_mins(1);
+/// assert!(due - now() <= Duration::from_mins(1));
 /// assert_eq!(due + Duration::MAX, Instant::from_nanos(u64::MAX));
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]

@@ -4,6 +4,7 @@
 #[expect(dead_code, unreachable_pub, clippy::std_instead_of_core, reason = "it is written for the documentation")]
 mod pair;
 
+use core::assert_matches;
 use core::time::Duration;
 
 use pair::{config, node, run};
@@ -117,7 +118,7 @@ fn hanging_disks_delay_only_the_first_token_and_cost_no_lease() {
         run(&mut now, nodes.each_mut(), 1);
         assert_eq!(leader(&nodes, now), first);
     }
-    assert!(nodes.iter().all(|node| node.has_unstored_token(now + Duration::from_secs(3600))));
+    assert!(nodes.iter().all(|node| node.has_unstored_token(now + Duration::from_hours(1))));
 
     nodes[first.0].resign(now, "job");
     // This is less than a second after the next candidate has chosen its token.
@@ -137,7 +138,7 @@ fn a_report_about_a_token_that_was_not_asked_for_is_ignored() {
 #[test]
 fn the_highest_possible_token_in_a_snapshot_stops_no_election() {
     let (mut now, mut nodes) = with_snapshots(&[Record::Token { election: b"job".into(), token: u64::MAX }], true);
-    assert!(matches!(nodes[0].poll_record(), Some(Step::Append(Record::Alive { .. }))), "a token never comes first");
+    assert_matches!(nodes[0].poll_record(), Some(Step::Append(Record::Alive { .. })), "a token never comes first");
     end_syncs(&mut now, &mut nodes, true);
     run(&mut now, nodes.each_mut(), 4);
     assert_eq!(leader(&nodes, now).1, u64::MAX);

@@ -2,6 +2,7 @@
 //! versions must be able to decode them. They must also encode each message to the same bytes as in the example, unless
 //! they have added a field to the message.
 
+use core::assert_matches;
 use core::net::IpAddr;
 use std::collections::BTreeMap;
 
@@ -185,12 +186,12 @@ fn serf_messages() {
     let mut out = Vec::new();
     Codec::Native.encode_serf_leave(&Leave { ltime: LamportTime(300), node: b"b", prune: true }, &mut out);
     check("leave", &out);
-    assert!(matches!(Codec::Native.decode_serf(&out), Ok(SerfMessage::Leave(leave)) if leave.prune));
+    assert_matches!(Codec::Native.decode_serf(&out), Ok(SerfMessage::Leave(leave)) if leave.prune);
 
     out.clear();
     Codec::Native.encode_serf_join(&Join { ltime: LamportTime(4), node: b"b" }, &mut out);
     check("join", &out);
-    assert!(matches!(Codec::Native.decode_serf(&out), Ok(SerfMessage::Join(join)) if join.node == b"b"));
+    assert_matches!(Codec::Native.decode_serf(&out), Ok(SerfMessage::Join(join)) if join.node == b"b");
 
     out.clear();
     let clocks = Clocks { member: LamportTime(9), event: LamportTime(8), query: LamportTime(7) };
@@ -205,9 +206,7 @@ fn serf_messages() {
         &mut out,
     );
     check("state", &out);
-    assert!(
-        matches!(Codec::Native.decode_serf(&out), Ok(SerfMessage::PushPull(state)) if state.events.clone().count() == 1)
-    );
+    assert_matches!(Codec::Native.decode_serf(&out), Ok(SerfMessage::PushPull(state)) if state.events.clone().count() == 1);
 
     out.clear();
     encode_tags([(&b"role"[..], &b"web"[..])].into_iter(), &mut out);
@@ -226,21 +225,19 @@ fn events_and_queries() {
     let event = UserEvent { ltime: LamportTime(300), name: b"e", payload: payload(b"p"), coalesce: true };
     Codec::Native.encode_serf_user_event(&event, &mut out);
     check("user event", &out);
-    assert!(matches!(Codec::Native.decode_serf(&out), Ok(SerfMessage::UserEvent(back)) if back == event));
+    assert_matches!(Codec::Native.decode_serf(&out), Ok(SerfMessage::UserEvent(back)) if back == event);
     out.extend_from_slice(b"\x32\x62\xc4\x82"); // the hash of the sender's name, `b`
     check("user event of b", &out);
-    assert!(matches!(Codec::Native.decode_serf(&out), Ok(SerfMessage::UserEvent(back)) if back == event));
+    assert_matches!(Codec::Native.decode_serf(&out), Ok(SerfMessage::UserEvent(back)) if back == event);
 
     let mut filters = [Vec::new(), Vec::new()];
     Codec::Native.encode_node_filter([b"a", b"b"], &mut filters[0]);
     check("node filter", &filters[0]);
-    assert!(
-        matches!(Codec::Native.decode_filter(&filters[0]), Ok(Filter::Nodes(names)) if names.clone().eq([b"a", b"b"]))
-    );
+    assert_matches!(Codec::Native.decode_filter(&filters[0]), Ok(Filter::Nodes(names)) if names.clone().eq([b"a", b"b"]));
     Codec::Native.encode_tag_filter(b"role", b"d.*", &mut filters[1]);
     check("tag filter", &filters[1]);
     let tag = Codec::Native.decode_filter(&filters[1]);
-    assert!(matches!(tag, Ok(Filter::Tag { tag: b"role", expr: b"d.*" })));
+    assert_matches!(tag, Ok(Filter::Tag { tag: b"role", expr: b"d.*" }));
 
     out.clear();
     let query = Query {
@@ -268,14 +265,14 @@ fn events_and_queries() {
     let response = QueryResponse { ltime: LamportTime(7), id: 70_000, from: b"b", flags: 0, payload: payload(b"up") };
     Codec::Native.encode_serf_query_response(&response, &mut inner);
     check("query response", &inner);
-    assert!(matches!(Codec::Native.decode_serf(&inner), Ok(SerfMessage::QueryResponse(back)) if back == response));
+    assert_matches!(Codec::Native.decode_serf(&inner), Ok(SerfMessage::QueryResponse(back)) if back == response);
 
     out.clear();
     let destination = Destination { ip: Some(v4()), port: 7946, zone: b"" };
     let relay = Relay { destination, name: b"a", inner: &inner };
     Codec::Native.encode_serf_relay(&relay, &mut out);
     check("relay", &out);
-    assert!(matches!(Codec::Native.decode_serf(&out), Ok(SerfMessage::Relay(back)) if back == relay));
+    assert_matches!(Codec::Native.decode_serf(&out), Ok(SerfMessage::Relay(back)) if back == relay);
 }
 
 #[test]
@@ -288,14 +285,14 @@ fn direct_messages() {
     let message = DirectMessage { to: b"b", from: b"a", payload: b"hi" };
     message.encode(&mut out);
     check("direct message", &out);
-    assert!(matches!(Codec::Native.decode_serf(&out), Ok(SerfMessage::Direct(back)) if back == message));
+    assert_matches!(Codec::Native.decode_serf(&out), Ok(SerfMessage::Direct(back)) if back == message);
 
     for (name, refusal) in [("direct answer", None), ("direct refusal", Some(Refusal::Full))] {
         out.clear();
         DirectAnswer { refusal }.encode(&mut out);
         check(name, &out);
         let back = Codec::Native.decode_serf(&out);
-        assert!(matches!(back, Ok(SerfMessage::DirectAnswer(back)) if back.refusal == refusal));
+        assert_matches!(back, Ok(SerfMessage::DirectAnswer(back)) if back.refusal == refusal);
     }
 }
 
@@ -318,7 +315,7 @@ fn payloads() {
     out.clear();
     Codec::Native.encode_conflict_response(None::<&MemberView<'_>>, &mut out);
     check("conflict response about nobody", &out);
-    assert!(matches!(Codec::Native.decode_conflict_response(&out), Ok(None)));
+    assert_matches!(Codec::Native.decode_conflict_response(&out), Ok(None));
 
     out.clear();
     Codec::Native.encode_key_request(b"key", &mut out);

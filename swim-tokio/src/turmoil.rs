@@ -19,7 +19,7 @@
 //!     Ok(())
 //! }
 //!
-//! let mut sim = turmoil::Builder::new().simulation_duration(Duration::from_secs(60)).build();
+//! let mut sim = turmoil::Builder::new().simulation_duration(Duration::from_mins(1)).build();
 //! sim.client("a", serve("a"));
 //! sim.client("b", serve("b"));
 //! sim.run()?;

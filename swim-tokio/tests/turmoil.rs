@@ -26,7 +26,7 @@ impl Harness for InTurmoil {
 
     fn run(case: impl Future<Output = ()> + 'static) {
         wait_with(sleep);
-        let mut sim = turmoil::Builder::new().simulation_duration(Duration::from_secs(600)).build();
+        let mut sim = turmoil::Builder::new().simulation_duration(Duration::from_mins(10)).build();
         sim.client("host", async {
             case.await;
             Ok(())

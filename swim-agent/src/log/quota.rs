@@ -84,7 +84,7 @@ pub(crate) fn left_out_like(text: &str, count: impl core::fmt::Display) -> Strin
     format!("{text} (left out: {count} like this)")
 }
 
-const QUIET: Duration = Duration::from_secs(60);
+const QUIET: Duration = Duration::from_mins(1);
 /// Time from the first line that is left out to the report of how many were left out.
 const TOLD_AFTER: Duration = Duration::from_secs(5);
 

@@ -444,6 +444,6 @@ fn wake_by(cx: &mut Cx<'_>, due: Instant) {
 }
 
 /// Minimum time between two warnings about an election.
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 /// How long an unstored token counts as recent. That is long enough for an alert to fire.
-const UNSTORED_SHOWN_FOR: Duration = Duration::from_secs(300);
+const UNSTORED_SHOWN_FOR: Duration = Duration::from_mins(5);

@@ -1,6 +1,7 @@
 //! Fuzzes the stream reader. The result must not depend on how the bytes are split into pieces.
 
 use alloc::vec::Vec;
+use core::assert_matches;
 
 use super::bytes::Bytes;
 use super::restate::Form;
@@ -127,7 +128,7 @@ fn look(codec: Codec, message: &[u8]) {
     assert!(!message.is_empty(), "an empty message");
     let scanned = codec.scan_stream(&mut StreamScan::default(), message);
     let Some(said) = Form::Stream.restate(codec, codec, message) else { return };
-    assert!(matches!(scanned, Ok(Some(_))), "understood, and the end is {scanned:?}: {message:02x?}");
+    assert_matches!(scanned, Ok(Some(_)), "understood, and the end is {scanned:?}: {message:02x?}");
     assert_eq!(Form::Stream.restate(codec, codec, &said).as_ref(), Some(&said), "said again: {message:02x?}");
     assert_eq!(codec.scan_stream(&mut StreamScan::default(), &said), Ok(Some(said.len())), "{said:02x?}");
 }

@@ -111,7 +111,7 @@ const TRIALS: u32 = 7;
 /// Minimum time from the end of one series to the next. It is also the first interval between repeated long trials, and
 /// the unit of the time for which `long_ping` chooses a jumbo frame.
 const SERIES_INTERVAL: Duration = Duration::from_secs(10);
-const RETRIAL_INTERVAL_MAX: Duration = Duration::from_secs(60);
+const RETRIAL_INTERVAL_MAX: Duration = Duration::from_mins(1);
 
 #[cfg(test)]
 mod tests {

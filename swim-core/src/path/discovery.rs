@@ -494,7 +494,7 @@ const SOURCE_ANSWERS_MIN: u32 = 4;
 const INTERVAL_MAX: Duration = Duration::from_secs(1);
 const INTERVAL_SILENT: Duration = Duration::from_secs(8);
 const INTERVAL_NO_STREAMS: Duration = Duration::from_secs(30);
-const INTERVAL_NARROW: Duration = Duration::from_secs(120);
+const INTERVAL_NARROW: Duration = Duration::from_mins(2);
 /// A long datagram restarts the discovery of a narrow path only if the discovery is at least this old.
 const NARROW_TRUSTED_FOR: Duration = Duration::from_secs(40);
 /// A lost packet restarts a discovery only if the discovery is at least this old.

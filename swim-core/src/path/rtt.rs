@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn a_stall_is_soon_forgotten() {
         let mut rtt = RttEstimator::default();
-        (0..10).for_each(|_| rtt.note(Duration::from_secs(60)));
+        (0..10).for_each(|_| rtt.note(Duration::from_mins(1)));
         assert_eq!(rtt.rto(), Some(Duration::from_secs(3)));
         (0..15).for_each(|_| rtt.note(Duration::from_millis(1)));
         assert!(rtt.rto() <= Some(Duration::from_secs(1)), "{:?}", rtt.rto());

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 ///     quiescent_period: Duration::from_secs(1),
 ///     ..Config::default()
 /// };
-/// assert_eq!(config.reconnect_timeout, Duration::from_secs(24 * 60 * 60));
+/// assert_eq!(config.reconnect_timeout, Duration::from_hours(24));
 /// assert_eq!(config.protocol, 5);
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -177,17 +177,17 @@ impl Default for Config {
             broadcast_timeout: Duration::from_secs(5),
             leave_propagate_delay: Duration::from_secs(1),
             reap_interval: Duration::from_secs(15),
-            reconnect_timeout: Duration::from_secs(24 * 3600),
-            tombstone_timeout: Duration::from_secs(24 * 3600),
-            flap_timeout: Duration::from_secs(60),
-            recent_intent_timeout: Duration::from_secs(300),
+            reconnect_timeout: Duration::from_hours(24),
+            tombstone_timeout: Duration::from_hours(24),
+            flap_timeout: Duration::from_mins(1),
+            recent_intent_timeout: Duration::from_mins(5),
             recent_intents_max: 4096,
             reconnect_interval: Duration::from_secs(30),
             heal_interval: Duration::from_secs(30),
-            heal_interval_max: Duration::from_secs(8 * 60),
+            heal_interval_max: Duration::from_mins(8),
             remembered_max: 128,
             user_event_size_limit: 512,
-            event_retention: Duration::from_secs(3600),
+            event_retention: Duration::from_hours(1),
             event_retention_bytes: 32 << 20,
             event_buffer: 512,
             events_per_time_max: 1024,
@@ -222,7 +222,7 @@ impl Default for Config {
 }
 
 /// The highest value of [`Config::event_retention`].
-pub(crate) const EVENT_RETENTION_MAX: Duration = Duration::from_secs(24 * 3600);
+pub(crate) const EVENT_RETENTION_MAX: Duration = Duration::from_hours(24);
 
 /// The stages of the local node's life (Serf: `serf/serf.go`, SerfState). See [`Node::life`](crate::Node::life).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -151,7 +151,7 @@ impl Tunnels {
 
 /// The longest silence in a tunnel that is to stay open. Firewalls and NATs forget idle connections after minutes.
 const KEEPALIVE: Duration = Duration::from_secs(45);
-const REDIAL: Backoff = Backoff::doubling(Duration::from_secs(1), Duration::from_secs(120));
+const REDIAL: Backoff = Backoff::doubling(Duration::from_secs(1), Duration::from_mins(2));
 /// After so many probe intervals and three dials, a neighbour cannot be dialled.
 const PAIRING_TIME: u32 = 12;
 /// It is then dialled again once in so many probe intervals.

@@ -1,5 +1,7 @@
 //! Tests of direct messages, which one member sends to another.
 
+use core::assert_matches;
+
 use futures_lite::future::{poll_once, zip};
 use swim_core::Event;
 use swim_core::node::input::CommandError;
@@ -78,12 +80,13 @@ pub(super) async fn what_can_go_wrong<H: Harness>() {
     let nobody = within("nobody", a.send(b"nobody", b"hello", Delivery::Stream)).await;
     assert_eq!(nobody, Err(MessageError::Send(SendError::NoMember)));
     let long = within("too long", a.send(b"b", &[7; 2000], Delivery::Datagram)).await;
-    assert!(matches!(long, Err(MessageError::Send(SendError::TooLong { len: 2000, .. }))), "{long:?}");
+    assert_matches!(long, Err(MessageError::Send(SendError::TooLong { len: 2000, .. })));
     within("shutdown", b.shutdown()).await;
     // `a` may not know yet that `b` has stopped, so either of these errors is correct.
     let gone = within("gone", a.send(b"b", b"hello", Delivery::Stream)).await;
-    assert!(
-        matches!(gone, Err(MessageError::Command(CommandError::Exchange(_)) | MessageError::Send(SendError::NoMember))),
+    assert_matches!(
+        gone,
+        Err(MessageError::Command(CommandError::Exchange(_)) | MessageError::Send(SendError::NoMember)),
         "{gone:?}"
     );
     within("shutdown", a.shutdown()).await;

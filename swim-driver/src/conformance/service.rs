@@ -1,5 +1,6 @@
 //! Tests of the life of a service: it starts with values, becomes ready, follows changes, and drains.
 
+use core::assert_matches;
 use std::sync::OnceLock;
 
 use swim_core::{Admission, Delivery, Status, wire};
@@ -76,16 +77,14 @@ pub(super) async fn a_member_drains<H: Harness>() {
     let (a, b) = pair::<H>().await;
     let mut working = a.watch().without_leaving();
     let snapshot = within("the snapshot", working.changes()).await.expect("a runs");
-    assert!(matches!(&snapshot[..], [Change::Added(a), Change::Added(b)] if a.name == "a" && b.name == "b"));
+    assert_matches!(&snapshot[..], [Change::Added(a), Change::Added(b)] if a.name == "a" && b.name == "b");
     within("set_tags", b.set_tags([("role", "db")].into_iter().collect())).await.expect("the tags fit");
     let changes = within("new tags", working.changes()).await.expect("a runs");
-    assert!(
-        matches!(&changes[..], [Change::Changed { old, new }] if old.tag("role").is_none() && new.tag("role").is_some())
-    );
+    assert_matches!(&changes[..], [Change::Changed { old, new }] if old.tag("role").is_none() && new.tag("role").is_some());
 
     b.announce_leave();
     let changes = within("b drains", working.changes()).await.expect("a runs");
-    assert!(matches!(&changes[..], [Change::Removed(b)] if b.name == "b"), "{changes:?}");
+    assert_matches!(&changes[..], [Change::Removed(b)] if b.name == "b", "{changes:?}");
     assert!(within("the default watch still has b", a.wait_for(2)).await);
     b.set("handed over", "yes").expect("b still serves");
     eventually("a has the value", || a.member(b"b").is_some_and(|b| !b.values.is_empty())).await;

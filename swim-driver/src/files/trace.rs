@@ -419,7 +419,7 @@ const TRACE_GATHERED_MAX: usize = 64 << 10;
 /// Shorter than `TRACE_GATHERING`, because the journal is fetched only when the node works.
 const JOURNAL_GATHERING: Duration = Duration::from_secs(4);
 /// A process that crashes sooner than this is probably in a crash loop.
-const CRASH_LOOP_MAX: Duration = Duration::from_secs(600);
+const CRASH_LOOP_MAX: Duration = Duration::from_mins(10);
 const TRACE_GATHERING: Duration = Duration::from_secs(5);
 
 #[cfg(test)]

@@ -62,7 +62,7 @@ impl<R: Runtime> Cluster<R> {
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
-    /// cluster.set_for("maintenance", "disk", Duration::from_secs(600))?;
+    /// cluster.set_for("maintenance", "disk", Duration::from_mins(10))?;
     /// assert!(cluster.local().value("maintenance").is_some());
     /// # Ok(())
     /// # }

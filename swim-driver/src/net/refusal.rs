@@ -141,7 +141,7 @@ impl Recent {
 const ALERT: u8 = 21;
 pub(crate) const HANDSHAKE: u8 = 22;
 /// In this time, each refusal of a peer is logged once, and at most `LINES_MAX` in each direction.
-const QUIET: Duration = Duration::from_secs(60);
+const QUIET: Duration = Duration::from_mins(1);
 const LINES_MAX: usize = 10;
 const LAST_MAX: usize = 1024;
 

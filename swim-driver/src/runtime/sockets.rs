@@ -164,6 +164,8 @@ mod tests {
     #[cfg(target_os = "linux")]
     #[test]
     fn both_ends_of_a_connection_retransmit_soon_and_buffer_little() {
+        use core::assert_matches;
+
         use crate::runtime::dial::{Dial, Source};
 
         let listener = super::listen(([127, 0, 0, 1], 0).into()).unwrap();
@@ -171,7 +173,7 @@ mod tests {
         let dial = Dial { peer: listener.local_addr().unwrap(), segment_len_max: None, source: Source::Any };
         for end in [dial.start().unwrap(), listener.accept().unwrap().0] {
             let micros = nix::sys::socket::getsockopt(&end, super::option::RtoMin);
-            assert!(matches!(micros, Ok(..=20_000) | Err(nix::Error::ENOPROTOOPT)), "{micros:?}");
+            assert_matches!(micros, Ok(..=20_000) | Err(nix::Error::ENOPROTOOPT));
             assert_eq!(socket2::SockRef::from(&end).tcp_notsent_lowat().unwrap() as usize, super::UNSENT_MAX);
         }
     }

@@ -98,9 +98,9 @@ const DROPS_COLUMN: usize = 12;
 /// Minimum time between two readings.
 const INTERVAL_BUSY: Duration = Duration::from_secs(1);
 /// Time between two readings without a backlog. A small buffer, or long datagrams, can overflow without one.
-const INTERVAL_IDLE: Duration = Duration::from_secs(300);
+const INTERVAL_IDLE: Duration = Duration::from_mins(5);
 /// Minimum time between two warnings.
-const QUIET: Duration = Duration::from_secs(60);
+const QUIET: Duration = Duration::from_mins(1);
 
 #[cfg(test)]
 mod tests {

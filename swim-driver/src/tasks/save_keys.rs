@@ -51,4 +51,4 @@ pub(crate) async fn keep<R: Runtime>(shared: Arc<Shared<R>>, path: PathBuf, stor
 }
 
 /// Time after which a failed write is tried again.
-const AGAIN: Duration = Duration::from_secs(60);
+const AGAIN: Duration = Duration::from_mins(1);

@@ -39,7 +39,7 @@ impl Stalls {
 
 const CAUSE: &str = "the process was paused or starved of CPU";
 const RUNTIME_HINT: &str = "a task may also block its runtime: see `Tokio::own_thread`";
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
 #[cfg(test)]
 mod tests {

@@ -153,7 +153,7 @@ const TARGET: &str = "swim_driver::tls::reload";
 /// Time between two checks of the files and the clock.
 const INTERVAL: Duration = Duration::from_secs(5);
 /// Time after which a lasting fault is logged again.
-const REMINDER: Duration = Duration::from_secs(3600);
+const REMINDER: Duration = Duration::from_hours(1);
 /// Changed files are used when they have stayed the same for this long, or after so many tries.
 const SETTLE: Duration = Duration::from_millis(100);
 const SETTLE_TRIES: usize = 10;

@@ -369,7 +369,7 @@ pub fn convergence(options: &Options, scene: &Scene) -> Results {
 /// [`TestNet::acquainted`].
 const SMALL: usize = 300;
 /// How long a forming cluster gets to agree by gossip, and then to fall silent, while it is checked often.
-const AGREEMENT_MAX: Duration = Duration::from_secs(120);
+const AGREEMENT_MAX: Duration = Duration::from_mins(2);
 /// Even with a fanout of 1, the largest cluster has gossiped its members after this many intervals.
 const GOSSIP_TICKS_MAX: u32 = 100_000;
 /// Maximum number of updates that are simulated in the same cluster. If more are requested, several clusters are

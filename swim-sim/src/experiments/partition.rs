@@ -131,7 +131,7 @@ pub fn run(options: &Options) -> Results {
 }
 
 /// Maximum time to wait after the end of the split until all members know each other.
-pub const BOUND: Duration = Duration::from_secs(600);
+pub const BOUND: Duration = Duration::from_mins(10);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// The default `reconnect_interval`.
 const LONGER_MAX_MS: u64 = 30_000;

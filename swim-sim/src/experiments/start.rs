@@ -122,5 +122,5 @@ pub fn run(options: &Options) -> Results {
     results
 }
 
-const BOUND: Duration = Duration::from_secs(600);
+const BOUND: Duration = Duration::from_mins(10);
 const LOOK_EVERY: Duration = Duration::from_millis(100);

@@ -86,7 +86,7 @@ mod tests {
             (0..100_000_u32).map(|n| direction.eats(&mut rng, Instant::after_origin(every * n), &bursts)).collect();
         let lost = eaten.iter().filter(|eaten| **eaten).count();
         assert!((18_500..21_500).contains(&lost), "{lost}");
-        let runs = eaten.windows(2).filter(|pair| !pair[0] && pair[1]).count();
+        let runs = eaten.array_windows().filter(|pair| **pair == [false, true]).count();
         assert!((8..12).contains(&(lost / runs)), "{lost} in {runs} runs");
     }
 

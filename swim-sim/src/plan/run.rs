@@ -531,10 +531,10 @@ const JOINING: Duration = Duration::from_secs(15);
 /// Maximum time that a node needs to ask the other members who owns its name.
 const ASKING: Duration = Duration::from_secs(10);
 /// Maximum time from the start of a run until all nodes know each other.
-const MEETING_MAX: Duration = Duration::from_secs(120);
+const MEETING_MAX: Duration = Duration::from_mins(2);
 /// Maximum time from the end of the last fault until all nodes know each other again. The comment on `SOON` in
 /// `tests/it/healing.rs` explains the value.
-const SETTLING_MAX: Duration = Duration::from_secs(3 * 9 * 60);
+const SETTLING_MAX: Duration = Duration::from_mins(27);
 /// `gossip_to_the_dead_time` of the LAN preset.
 const GOSSIP_TO_THE_DEAD: Duration = Duration::from_secs(30);
 /// Minimum time over which the traffic of quiet nodes is measured.

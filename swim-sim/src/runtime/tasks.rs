@@ -453,7 +453,7 @@ impl fmt::Debug for Simulation {
 const TEST: usize = 0;
 
 /// Longest virtual time for which a test may wait, not counting its sleeps. After that, the run fails.
-const WAIT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+const WAIT_MAX: Duration = Duration::from_hours(24);
 
 /// Maximum number of polls at one instant of virtual time. If there are more, the run fails, because tasks that wake
 /// each other forever would keep the time from advancing.

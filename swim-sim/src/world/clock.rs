@@ -115,7 +115,7 @@ mod tests {
     fn it_reaches_what_it_shows() {
         for drift in [-500_000, -10_000, -1, 0, 1, 333, 10_000, 500_000] {
             let mut clock = Clock::default();
-            clock.set(Instant::from_nanos(7), Duration::from_secs(60), drift);
+            clock.set(Instant::from_nanos(7), Duration::from_mins(1), drift);
             for wait in [0, 1, 2, 3, 999_999, 1_000_000, 123_456_789_123] {
                 let due = clock.shows(Instant::from_nanos(7)) + Duration::from_nanos(wait);
                 let at = clock.reaches(due);

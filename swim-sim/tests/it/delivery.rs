@@ -1,5 +1,6 @@
 //! Tests that every user event arrives, or is reported as missed: `docs/protocol/repair.md` 4.
 
+use core::assert_matches;
 use core::ops::Range;
 use core::time::Duration;
 
@@ -542,7 +543,7 @@ fn a_report_of_missed_events_does_not_overtake_a_coalesced_one() {
     net.run_for(secs(150));
     let told = net.events("n4").iter().filter(|(_, event)| matches!(event, Event::User { .. } | Event::Missed { .. }));
     let told = Vec::from_iter(told);
-    assert!(matches!(told[..], [(_, Event::User { .. }), (_, Event::Missed { .. }), ..]), "{told:?}");
+    assert_matches!(told[..], [(_, Event::User { .. }), (_, Event::Missed { .. }), ..], "{told:?}");
 }
 
 /// For 20 s, `n4` reaches only the new process of the sender, which has never had the event. Three others retain it.

@@ -1,5 +1,6 @@
 //! Programs that copy the documentation, or make the obvious call, get a right result.
 
+use core::assert_matches;
 use core::cell::RefCell;
 use std::rc::Rc;
 
@@ -132,7 +133,7 @@ fn a_member_joins_its_seeds_at_once_although_no_task_waits() {
             all.sim.sleep(ms(100)).await;
             assert_eq!(new.members().len(), 2);
             let first = poll_once(new.events().next()).await.flatten();
-            assert!(matches!(first, Some(Event::Member { .. })), "a late reader gets the join, not {first:?}");
+            assert_matches!(first, Some(Event::Member { .. }), "a late reader gets the join, not {first:?}");
         });
     }
 }

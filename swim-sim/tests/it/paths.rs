@@ -1,5 +1,7 @@
 //! Tests clusters on networks that block or limit something: `docs/protocol/paths.md`.
 
+use core::assert_matches;
+
 use swim_core::{Config, Query, Reply, Stats, Status, Transport};
 use swim_sim::experiments::baselines::Mode;
 use swim_sim::experiments::networks::ROWS;
@@ -285,7 +287,7 @@ fn a_check_knows_a_member_that_has_chosen_tcp() {
     let check = net.on("n3", |node, now| node.check_path(now, b"n2"));
     net.run_for(secs(3));
     let replies = net.replies("n3", check);
-    assert!(matches!(replies[0].1, Reply::Path(path) if path.transport == Transport::Tcp), "{replies:?}");
+    assert_matches!(replies[0].1, Reply::Path(path) if path.transport == Transport::Tcp, "{replies:?}");
 }
 
 /// The warning about the advertised address ends as soon as a probe shows that the address can be reached again.

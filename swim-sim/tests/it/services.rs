@@ -1,5 +1,6 @@
 //! Services on simulated machines: initial values, readiness, draining, and seeds that are found later.
 
+use core::assert_matches;
 use core::cell::RefCell;
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -247,7 +248,7 @@ fn a_program_that_waits_only_later_finds_the_join_done() {
             match way {
                 "synced" => assert!(new.synced().await),
                 "watch" => assert!(new.wait_for(2).await),
-                _ => assert!(matches!(new.events().next().await, Some(swim_driver::Event::Member { .. }))),
+                _ => assert_matches!(new.events().next().await, Some(swim_driver::Event::Member { .. })),
             }
             assert!(sim.clock() - began < ms(50), "{way}");
         });

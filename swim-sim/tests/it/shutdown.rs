@@ -1,5 +1,6 @@
 //! Tests that `shutdown` first sends what the member has accepted.
 
+use core::assert_matches;
 use core::time::Duration;
 
 use futures_lite::future::poll_once;
@@ -180,7 +181,7 @@ fn answers_arrive() {
                     assert!(shutdown(all, "e").await < secs(1));
                 }
             }
-            assert!(matches!(answers.next().await, Some(QueryAnswer::Response { .. })));
+            assert_matches!(answers.next().await, Some(QueryAnswer::Response { .. }));
         });
     }
 }

@@ -3,6 +3,7 @@
 #![cfg(feature = "cli")]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+use core::assert_matches;
 use core::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -382,7 +383,7 @@ fn a_recording_is_written_every_five_seconds_and_at_each_failure() {
             }
             sim.sleep(ms(1)).await;
             let (_, last) = Recording::open(directory.path().join("a")).unwrap().events().unwrap().pop().unwrap();
-            assert!(matches!(&last, Event::Member { kind: MemberEvent::Failed, member } if member.name == victim));
+            assert_matches!(&last, Event::Member { kind: MemberEvent::Failed, member } if member.name == victim);
         }
     });
 }

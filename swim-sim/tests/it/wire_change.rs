@@ -1,6 +1,7 @@
 //! A running cluster leaves Serf's wire format, or gets a label.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+use core::assert_matches;
 use core::ops::Range;
 use std::collections::BTreeSet;
 
@@ -294,7 +295,7 @@ fn a_restarted_member_learns_from_others_who_has_failed() {
         settle(all, &NAMES[..4], Codec::Serf).await;
         assert!(all.at("c").member(b"e").is_none());
         let obstacles = all.at("c").use_native_wire().await.unwrap_err().obstacles;
-        assert!(matches!(&obstacles[..], [(name, text)] if name.as_bytes() == b"e" && text.contains("failed")));
+        assert_matches!(&obstacles[..], [(name, text)] if name.as_bytes() == b"e" && text.contains("failed"));
         all.at("c").force_leave(b"e", false).await.unwrap();
         all.sim.sleep(secs(5)).await;
         all.at("c").use_native_wire().await.unwrap();

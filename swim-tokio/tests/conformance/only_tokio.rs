@@ -87,5 +87,5 @@ fn an_own_thread_ends_with_its_member() {
     let (runtime, (running, ended)) = (Tokio::own_thread().unwrap(), channel::<()>());
     runtime.spawn(async move { _ = (running, core::future::pending::<()>().await) });
     drop(futures_lite::future::block_on(swim_tokio::Cluster::start_on(runtime, options("a"))).unwrap());
-    assert_eq!(ended.recv_timeout(core::time::Duration::from_secs(60)), Err(RecvTimeoutError::Disconnected));
+    assert_eq!(ended.recv_timeout(core::time::Duration::from_mins(1)), Err(RecvTimeoutError::Disconnected));
 }

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+use core::assert_matches;
 use core::sync::atomic::{AtomicUsize, Ordering};
 use core::time::Duration;
 use std::fs;
@@ -314,7 +315,7 @@ async fn files_that_cannot_work_are_refused_at_the_start() {
     assert_eq!(error.to_string(), r#"cannot use TLS: the cluster name "10.0.0.1" is not a DNS name"#);
     let mut options = with("a", Some(files.tls().mode(TlsMode::Accept)));
     options.config.wire.codec = swim_tokio::swim_core::Codec::Serf;
-    assert!(matches!(Cluster::start(options).await, Err(StartError::Tls(_))));
+    assert_matches!(Cluster::start(options).await, Err(StartError::Tls(_)));
 }
 
 #[tokio::test]

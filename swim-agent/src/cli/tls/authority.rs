@@ -272,6 +272,6 @@ const CA_KEY: &str = "ca-key.pem";
 const CRL: &str = "crl.pem";
 const INDEX: &str = "index.txt";
 const CA_DAYS: u32 = 7300;
-const DAY: Duration = Duration::from_secs(86_400);
+const DAY: Duration = Duration::from_hours(24);
 /// Certificates are valid from this long ago, for members whose clocks are behind.
-const CLOCK_SKEW: Duration = Duration::from_secs(3600);
+const CLOCK_SKEW: Duration = Duration::from_hours(1);

@@ -55,7 +55,7 @@ impl Shrinkage {
 }
 
 /// Members look for a lost seed every 30 s.
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 #[cfg(test)]
 mod tests {

@@ -1,3 +1,4 @@
+use core::assert_matches;
 use std::sync::OnceLock;
 
 use swim_tokio::swim_core::ids::LamportTime;
@@ -150,7 +151,7 @@ fn the_latest_data_counts() {
         queue.add(&Arc::new(AgentEvent::Members { kind: MemberEvent::Update, members: vec![member] }));
     }
     let (_, event) = queue.next().unwrap();
-    assert!(matches!(&*event, AgentEvent::Members { members, .. } if *members[0].meta == *b"2"));
+    assert_matches!(&*event, AgentEvent::Members { members, .. } if *members[0].meta == *b"2");
 }
 
 /// If a join waits while the member's tags change, a handler that gets only joins gets the new tags. The same is true
@@ -165,7 +166,7 @@ fn the_latest_data_counts_for_handlers_of_one_kind() {
         latest.meta = (*b"new").into();
         queue.add_changes(other, &[latest]);
         let (_, event) = queue.next().unwrap();
-        assert!(matches!(&*event, AgentEvent::Members { members, .. } if *members[0].meta == *b"new"));
+        assert_matches!(&*event, AgentEvent::Members { members, .. } if *members[0].meta == *b"new");
     }
 }
 

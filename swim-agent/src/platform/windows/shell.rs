@@ -89,7 +89,7 @@ pub(crate) fn quoted(text: &str) -> String {
 
 /// Converts bytes to the value of an environment variable. Bytes that are not UTF-8 become U+FFFD.
 pub(crate) fn os_string(bytes: Vec<u8>) -> OsString {
-    String::from_utf8_lossy(&bytes).into_owned().into()
+    String::from_utf8_lossy_owned(bytes).into()
 }
 
 /// Describes the failure that an exit status reports, in the words of Go. `None` if the script succeeded.

@@ -1,6 +1,7 @@
 //! The drivers of the nodes of a run, and the network between them, which has no latency.
 
 use alloc::vec::Vec;
+use core::assert_matches;
 use core::net::SocketAddr;
 use core::time::Duration;
 
@@ -376,7 +377,7 @@ impl Network {
         let config = wire::Config { codec: Codec::Serf, ..self.peers.config().clone() };
         let mut envelope = Envelope::new(config).expect("Serf's format allows all keys");
         let opened = envelope.open(datagram, &mut |part| {
-            assert!(matches!(part, Ok((kind::USER, [WIRE_NOTICE, ..]))), "the node sends {part:?} in Serf's format");
+            assert_matches!(part, Ok((kind::USER, [WIRE_NOTICE, ..])), "the node sends {part:?} in Serf's format");
         });
         opened.expect("the node sends what can be opened");
     }

@@ -73,7 +73,7 @@ pub(crate) fn may_be_misconfiguration(error: DatagramError) -> bool {
     }
 }
 
-const QUIET: Duration = Duration::from_secs(60);
+const QUIET: Duration = Duration::from_mins(1);
 /// Maximum number of senders per minute that are reported because their datagrams are unreadable. Without this limit,
 /// packets from many spoofed addresses would flood the application with reports.
 pub(crate) const REJECTED_MAX: usize = 64;

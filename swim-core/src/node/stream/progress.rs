@@ -48,7 +48,7 @@ fn may_take_long(stream: &Stream, is_member: impl Fn(SocketAddr) -> bool) -> boo
 /// The time that a stream earns with each byte, which makes 1 kB/s the lowest rate.
 const TIME_PER_BYTE: Duration = Duration::from_millis(1);
 /// Progress extends no deadline beyond this age of the stream. Otherwise a trickling peer could hold a join forever.
-const TRANSFER_TIME_MAX: Duration = Duration::from_secs(300);
+const TRANSFER_TIME_MAX: Duration = Duration::from_mins(5);
 
 #[cfg(test)]
 mod tests {

@@ -2,6 +2,8 @@
 //! about the limits for such comparisons, and about unusual messages. Whether a comparison repairs the differences is
 //! tested in `swim-sim`.
 
+use core::assert_matches;
+
 use super::*;
 use crate::testing::accusation;
 use crate::wire::message::Source;
@@ -73,7 +75,7 @@ fn comparisons_of_another_cluster_are_ignored() {
     let before = net.node(1).node().core.swim.cluster_id.get();
     assert_eq!(net.answers(datagram_from(1, Set::Members, "n2", |out| anti_entropy::sums(&[7; 16], out))), []);
     let node = net.node(1);
-    assert!(matches!(node.poll_stream(), Some(StreamAction::Open { peer, .. }) if peer == address(2)));
+    assert_matches!(node.poll_stream(), Some(StreamAction::Open { peer, .. }) if peer == address(2));
     net.run(Duration::from_secs(11));
     let node = net.node(1).node();
     assert_eq!((node.core.swim.cluster_id.get(), node.stats().strays), (before, 1));

@@ -1,6 +1,7 @@
 //! Tests of application messages from one member to another.
 
 use alloc::vec;
+use core::assert_matches;
 
 use super::*;
 use crate::serf::direct::{Delivery, SendError};
@@ -229,7 +230,7 @@ fn unanswered_streams() {
             assert!(action.is_some(), "a dial");
         };
         net.node(1).handle_stream(now, id, StreamInput::Opened);
-        assert!(matches!(net.node(1).poll_stream(), Some(StreamAction::Send { .. })));
+        assert_matches!(net.node(1).poll_stream(), Some(StreamAction::Send { .. }));
         net.node(1).handle_stream(now, id, input);
         net.node(1).node().check();
         if input == StreamInput::Sent {
@@ -267,7 +268,7 @@ fn only_members_get_a_journal_and_not_too_often() {
     assert!((40..=80).contains(&answered), "{answered}");
     assert_eq!(ask(&mut net), refused(Refusal::Full));
     net.run(Duration::from_secs(1));
-    assert!(matches!(ask(&mut net)[0], Reply::Response { .. }));
+    assert_matches!(ask(&mut net)[0], Reply::Response { .. });
 
     *net.node(2) = Net::new([config(2, wire::Config::native())]).nodes.into_values().next().unwrap();
     assert_eq!(ask(&mut net), refused(Refusal::Stranger));

@@ -59,7 +59,7 @@ fn a_move_is_an_update_and_no_failure() {
         net.move_host(from, to);
         net.run(Duration::from_millis(100));
         net.assert_listed([1, 2, to], to);
-        net.run(Duration::from_secs(60));
+        net.run(Duration::from_mins(1));
         for at in [1, 2, to] {
             assert_eq!(net.events(at), [(MemberEvent::Update, "n3".into())], "at {at}");
             let node = net.node(at);
@@ -124,8 +124,8 @@ fn a_move_that_first_comes_without_a_generation_is_no_conflict() {
 fn a_member_that_had_no_address_for_a_while_returns() {
     let mut net = three(&wire::Config::native());
     let mut away = Net { nodes: net.nodes.split_off(&address(3)), now: net.now, ..Net::new([]) };
-    net.run(Duration::from_secs(120));
-    away.run(Duration::from_secs(120));
+    net.run(Duration::from_mins(2));
+    away.run(Duration::from_mins(2));
     assert_eq!((net.status(1, 3), away.status(3, 1)), (Some(Status::Failed), Some(Status::Failed)));
     net.nodes.append(&mut away.nodes);
     net.move_host(3, 9);
@@ -138,7 +138,7 @@ fn a_member_that_had_no_address_for_a_while_returns() {
 fn on_serfs_wire_a_move_is_like_a_restart() {
     let mut net = three(&wire::Config::serf());
     net.move_host(3, 9);
-    net.run(Duration::from_secs(120));
+    net.run(Duration::from_mins(2));
     net.assert_listed([1, 2, 9], 9);
     assert_eq!(net.events(1), [(MemberEvent::Failed, "n3".into()), (MemberEvent::Join, "n3".into())]);
     assert!(!net.node(9).node().has_lost_name());

@@ -43,4 +43,4 @@ impl Skew {
 }
 
 const PEERS_MAX: usize = 5;
-const WARNED_ABOVE: Duration = Duration::from_secs(60);
+const WARNED_ABOVE: Duration = Duration::from_mins(1);

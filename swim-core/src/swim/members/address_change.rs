@@ -283,6 +283,6 @@ const PENDING_MAX: usize = 64;
 const MOVES_MAX: usize = 256;
 /// How long the announcement of a new address is kept if the member neither answers at its old address nor is declared
 /// dead.
-const PENDING_KEPT: Duration = Duration::from_secs(60);
+const PENDING_KEPT: Duration = Duration::from_mins(1);
 /// Maximum time between two pings to an address at which there may be another node with our name.
 const PING_INTERVAL_MAX: Duration = Duration::from_millis(250);

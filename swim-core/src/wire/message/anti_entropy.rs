@@ -326,6 +326,8 @@ const FOUND: u8 = 5;
 #[cfg(test)]
 #[expect(clippy::indexing_slicing, reason = "a test may fail")]
 mod tests {
+    use core::assert_matches;
+
     use proptest::prelude::*;
 
     use super::*;
@@ -364,14 +366,14 @@ mod tests {
         fn read(bytes: &[u8]) -> Compare<'_> {
             Compare::read(&bytes[1..]).unwrap()
         }
-        assert!(matches!(read(&sums).step, Step::Sums(sums) if sums.iter().eq([1, u32::MAX])));
+        assert_matches!(read(&sums).step, Step::Sums(sums) if sums.iter().eq([1, u32::MAX]));
         let Step::List(List { ranges, present, gone }) = read(&list).step else { panic!("it is one") };
         assert_eq!(ranges, [0b101]);
         assert!(present.iter().eq([1, 2]) && gone.iter().eq([3]));
         let Compare { sender, cluster, set, step } = read(&wanted);
         assert_eq!((sender, cluster, set), (&b"a"[..], 0x0807_0605_0403_0201, EVENTS_5_TO_9));
-        assert!(matches!(step, Step::Wanted(fingerprints) if fingerprints.iter().eq([7]) && fingerprints.len() == 1));
-        assert!(matches!(read(&items).step, Step::Items(items) if items.eq([&b"\x08hi"[..], b"\x08"])));
+        assert_matches!(step, Step::Wanted(fingerprints) if fingerprints.iter().eq([7]) && fingerprints.len() == 1);
+        assert_matches!(read(&items).step, Step::Items(items) if items.eq([&b"\x08hi"[..], b"\x08"]));
     }
 
     #[test]

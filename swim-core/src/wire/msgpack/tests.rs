@@ -2,6 +2,7 @@
 
 use alloc::vec;
 use alloc::vec::Vec;
+use core::assert_matches;
 
 use proptest::prelude::*;
 
@@ -320,7 +321,7 @@ fn what_a_message_may_begin_with() {
     assert_eq!(ping(&cat!([0xdf, 0, 0, 0, 1], raw(b"SeqNo"), [7])).map(|ping| ping.seq.0), Ok(7));
     assert_eq!(ping(&cat!([0x81], raw(b"SeqNo"), [7], b"trailing")).map(|ping| ping.seq.0), Ok(7));
     for byte in [0x07, 0xa0, 0xc1, 0xc2, 0xc4, 0xcc, 0xd9, 0xe0] {
-        assert!(matches!(ping(&[byte]), Err(MessageError::Malformed | MessageError::Truncated)), "{byte:02x}");
+        assert_matches!(ping(&[byte]), Err(MessageError::Malformed | MessageError::Truncated), "{byte:02x}");
         assert!(!begins_message(byte));
     }
     assert_eq!(ping(&[]), Err(MessageError::Truncated));

@@ -1,4 +1,5 @@
 use alloc::vec::Vec;
+use core::assert_matches;
 
 use proptest::prelude::*;
 
@@ -65,17 +66,17 @@ fn examples() {
     Codec::Serf.encode_serf_join(&Join { ltime: LamportTime(1), node: b"b" }, &mut out);
     assert_eq!(out, b"\x01\x82\xa5LTime\x01\xa4Node\xa1b");
     let older = Codec::Serf.decode_serf(b"\x00\x82\xa5LTime\x04\xa4Node\xa1d");
-    assert!(matches!(older, Ok(SerfMessage::Leave(Leave { prune: false, .. }))));
+    assert_matches!(older, Ok(SerfMessage::Leave(Leave { prune: false, .. })));
 }
 
 #[test]
 fn kinds_that_never_travel_alone() {
     for codec in BOTH {
         for kind in [kind::CONFLICT_RESPONSE, kind::KEY_REQUEST, kind::KEY_RESPONSE] {
-            assert!(matches!(codec.decode_serf(&[kind, 0xc0]), Err(MessageError::UnknownKind(_))));
+            assert_matches!(codec.decode_serf(&[kind, 0xc0]), Err(MessageError::UnknownKind(_)));
         }
-        assert!(matches!(codec.decode_serf(&[77, 0]), Err(MessageError::UnknownKind(77))));
-        assert!(matches!(codec.decode_serf(&[]), Err(MessageError::Truncated)));
+        assert_matches!(codec.decode_serf(&[77, 0]), Err(MessageError::UnknownKind(77)));
+        assert_matches!(codec.decode_serf(&[]), Err(MessageError::Truncated));
     }
 }
 

@@ -156,6 +156,8 @@ const WANTED_MAX: usize = 64;
 #[cfg(test)]
 #[expect(clippy::indexing_slicing, reason = "a test may fail")]
 mod tests {
+    use core::assert_matches;
+
     use proptest::prelude::*;
 
     use super::*;
@@ -184,7 +186,7 @@ mod tests {
         let mut out = Vec::new();
         let later = Entry { key: "k", version: 6, value: None };
         ValuesUpdate::write((b"b", 7), (4, 5), [later].into_iter(), &mut out);
-        assert!(matches!(ValuesUpdate::read(&out[1..]), Err(MessageError::OutOfRange)));
+        assert_matches!(ValuesUpdate::read(&out[1..]), Err(MessageError::OutOfRange));
         let many: Vec<u8> = (0..=WANTED_MAX).flat_map(|_| *b"\x01b\x07\x05").collect();
         assert_eq!(Wanted::read_all(&many), Err(MessageError::TooLarge));
     }

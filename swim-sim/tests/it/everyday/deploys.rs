@@ -1,5 +1,6 @@
 //! Members leave, change their tags and join.
 
+use core::assert_matches;
 use core::time::Duration;
 
 use futures_lite::future::zip;
@@ -101,8 +102,8 @@ fn a_leave_does_not_overtake_a_prompt_answer() {
             rig.sim.sleep(ms(150)).await;
             leaver.respond(id, b"ok")
         };
-        assert!(matches!(zip(leaver.leave(), answer).await, (Ok(()), Ok(()))));
-        assert!(matches!(answers.next().await, Some(QueryAnswer::Response { .. })));
+        assert_matches!(zip(leaver.leave(), answer).await, (Ok(()), Ok(())));
+        assert_matches!(answers.next().await, Some(QueryAnswer::Response { .. }));
     });
 }
 

@@ -86,7 +86,7 @@ mod tests {
         let own = node.node().local().to_info();
         let journal = node.node.core.lines.journal.as_mut().unwrap();
         for step in script.split(' ').flat_map(|step| [".", ".", step, "."]).chain(["."; 30]) {
-            now += Duration::from_secs(60);
+            now += Duration::from_mins(1);
             journal.advance(now, || None);
             for word in step.split(',') {
                 let (sign, name) = word.split_at(1);

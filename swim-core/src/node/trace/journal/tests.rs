@@ -1,4 +1,5 @@
 use alloc::string::ToString as _;
+use core::assert_matches;
 use core::time::Duration;
 
 use super::*;
@@ -100,5 +101,5 @@ fn an_excerpt_has_the_wanted_failures_within_its_limit() {
     assert_eq!(has(&excerpt(&[17_000_000_000, u64::MAX])), [true, false, false]);
     let most = excerpt(&Vec::from_iter((0..64).map(|n| n * 300_000_000)));
     assert!((250 << 10..=256 << 10).contains(&most.len()), "{}", most.len());
-    assert!(matches!(segments(&most).last().unwrap().entries().last(), Some((_, Entry::Saved))));
+    assert_matches!(segments(&most).last().unwrap().entries().last(), Some((_, Entry::Saved)));
 }

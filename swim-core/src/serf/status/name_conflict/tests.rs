@@ -1,6 +1,7 @@
 //! Tests the resolution of name conflicts (docs/protocol/serf.md 10.5).
 
 use alloc::string::ToString;
+use core::assert_matches;
 
 use super::*;
 use crate::serf::query::tests::{Scene, response};
@@ -15,7 +16,7 @@ fn disputed_names_are_looked_up() {
     let keyring = &mut Keyring::new();
     assert_eq!(scene.told(keyring, b"_serf_conflict", b"me"), None, "a party says nothing");
     let payload = scene.told(keyring, b"_serf_conflict", b"nobody").unwrap();
-    assert!(matches!(Codec::Native.decode_conflict_response(&payload), Ok(None)));
+    assert_matches!(Codec::Native.decode_conflict_response(&payload), Ok(None));
     let payload = scene.told(keyring, b"_serf_conflict", b"c").unwrap();
     let view = Codec::Native.decode_conflict_response(&payload).unwrap().unwrap();
     assert_eq!((view.name, view.address(), view.status), (&b"c"[..], Some(address(3)), 1));

@@ -171,6 +171,6 @@ impl Isolation {
 /// How long all dead members are remembered after we have declared one dead without enough witnesses. In a small group
 /// that is cut off, each member decides this for itself, which takes minutes. If one of them forgot a dead member
 /// before that, it would learn from the others that this member is alive.
-const UNCONFIRMED_RETENTION: Duration = Duration::from_secs(600);
+const UNCONFIRMED_RETENTION: Duration = Duration::from_mins(10);
 /// How long a node that has found some members again goes on pinging those that it still presumes dead.
 const SEARCH_TIME: Duration = Duration::from_secs(30);

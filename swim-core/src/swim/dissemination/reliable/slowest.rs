@@ -35,7 +35,7 @@ impl Slowest {
 }
 
 /// A period has at least this length, except for the first, and so many answers.
-const PERIOD: Duration = Duration::from_secs(60);
+const PERIOD: Duration = Duration::from_mins(1);
 const ANSWERS_MIN: usize = 200;
 const TCP_RTO_MIN: Duration = Duration::from_millis(200);
 

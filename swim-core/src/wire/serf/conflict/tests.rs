@@ -1,4 +1,5 @@
 use alloc::vec::Vec;
+use core::assert_matches;
 
 use proptest::prelude::*;
 
@@ -44,7 +45,7 @@ fn nobody_of_that_name() {
         let mut out = Vec::new();
         codec.encode_conflict_response(None::<&MemberView<'_>>, &mut out);
         assert_eq!(out, bytes);
-        assert!(matches!(codec.decode_conflict_response(&out), Ok(None)));
+        assert_matches!(codec.decode_conflict_response(&out), Ok(None));
         assert_eq!(codec.decode_conflict_response(b"").err(), Some(MessageError::Truncated));
         assert_eq!(codec.decode_conflict_response(b"\x06").err(), Some(MessageError::Truncated));
         assert_eq!(codec.decode_conflict_response(b"\x07\xc0").err(), Some(MessageError::UnknownKind(7)));

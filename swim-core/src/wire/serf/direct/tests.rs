@@ -2,6 +2,7 @@
 
 use alloc::vec;
 use alloc::vec::Vec;
+use core::assert_matches;
 
 use proptest::prelude::*;
 
@@ -54,14 +55,12 @@ fn answers_come_back() {
     for refusal in [None, Some(Misaddressed), Some(Stranger), Some(TooLong), Some(Full), Some(Other)] {
         let mut out = Vec::new();
         DirectAnswer { refusal }.encode(&mut out);
-        assert!(
-            matches!(Codec::Native.decode_serf(&out), Ok(SerfMessage::DirectAnswer(back)) if back.refusal == refusal),
-            "{refusal:?}"
-        );
+        assert_matches!(Codec::Native.decode_serf(&out), Ok(SerfMessage::DirectAnswer(back)) if back.refusal == refusal,
+            "{refusal:?}");
         let serf = Codec::Serf.decode_serf(&out);
-        assert!(matches!(serf, Err(MessageError::UnknownKind(kind::DIRECT_ANSWER))));
+        assert_matches!(serf, Err(MessageError::UnknownKind(kind::DIRECT_ANSWER)));
     }
     // A number that stands for no known reason is still read as a refusal.
     let later = Codec::Native.decode_serf(&[kind::DIRECT_ANSWER, 99]);
-    assert!(matches!(later, Ok(SerfMessage::DirectAnswer(DirectAnswer { refusal: Some(Other) }))));
+    assert_matches!(later, Ok(SerfMessage::DirectAnswer(DirectAnswer { refusal: Some(Other) })));
 }

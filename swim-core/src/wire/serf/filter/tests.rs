@@ -1,4 +1,5 @@
 use alloc::vec::Vec;
+use core::assert_matches;
 
 use proptest::prelude::*;
 
@@ -49,10 +50,8 @@ fn what_is_no_filter() {
     }
     assert_eq!(Codec::Serf.decode_filter(b"\x00\x91\x07").err(), Some(MessageError::Malformed));
     assert_eq!(Codec::Serf.decode_filter(b"\x00\xa1b").err(), Some(MessageError::Malformed));
-    assert!(
-        matches!(Codec::Serf.decode_filter(b"\x00\xc0"), Ok(Filter::Nodes(names)) if names.clone().next().is_none())
-    );
-    assert!(matches!(Codec::Serf.decode_filter(b"\x01\x92\xa1t\xa1e"), Ok(Filter::Tag { tag: b"t", expr: b"e" })));
+    assert_matches!(Codec::Serf.decode_filter(b"\x00\xc0"), Ok(Filter::Nodes(names)) if names.clone().next().is_none());
+    assert_matches!(Codec::Serf.decode_filter(b"\x01\x92\xa1t\xa1e"), Ok(Filter::Tag { tag: b"t", expr: b"e" }));
 }
 
 #[test]

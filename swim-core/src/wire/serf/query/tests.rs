@@ -1,6 +1,7 @@
 #![expect(clippy::indexing_slicing, reason = "a test may fail")]
 
 use alloc::vec::Vec;
+use core::assert_matches;
 
 use proptest::prelude::*;
 
@@ -200,7 +201,7 @@ fn odd_forms() {
 
     for field in [&b"\xa5Flags\xff"[..], b"\xa2ID\xcf\x00\x00\x00\x01\x00\x00\x00\x00", b"\xabRelayFactor\xcd\x01\x00"]
     {
-        assert!(matches!(Codec::Serf.decode_serf(&with(field)), Err(MessageError::OutOfRange)), "{field:02x?}");
+        assert_matches!(Codec::Serf.decode_serf(&with(field)), Err(MessageError::OutOfRange), "{field:02x?}");
     }
 }
 

@@ -190,7 +190,7 @@ fn our_own_change_waits_as_well() {
     assert_eq!(member.scene.answers(), [(1, refused), (1, Reply::Done(Ok(()))), (2, Reply::Members(1))]);
     // If no member answers, the query ends at its timeout.
     let (time, id) = member.scene.running();
-    member.scene.parts.now += Duration::from_secs(60);
+    member.scene.parts.now += Duration::from_mins(1);
     member.scene.serf.on_query_timeout(&mut member.scene.parts.cx(), &mut member.scene.swim, time, id);
     assert_eq!(member.scene.answers(), [(2, Reply::Done(Ok(())))]);
     member.stored(2, Ok(()));
