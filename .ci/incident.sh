@@ -29,7 +29,7 @@ on() { # member, command
 start() { # member
     local flags
     case $mode in
-        record) flags=("-record=$1.trace") ;;
+        record) flags=(-allow=10.0.0.0/24 "-record=$1.trace") ;;
         journal) flags=("-encrypt=$key") ;;
         tls)
             "$programs/swim" tls "$1" >/dev/null

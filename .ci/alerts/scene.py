@@ -46,7 +46,7 @@ class Scene:
         ip = f"10.9.0.{number}"
         if any(flag.startswith("-election=") for flag in flags):
             settings["snapshot_path"] = f"{number}.snapshot"
-        Path(f"{number}.json").write_text(json.dumps(settings))
+        Path(f"{number}.json").write_text(json.dumps({"allowed_networks": ["10.9.0.0/24"]} | settings))
         line = [f"-retry-join=10.9.0.{seed}", *flags, f"-metrics-addr={ip}:9100", f"-config-file={number}.json"]
         self.agents[number] = Agent(f"m{number}", ip, f"unix:{number}.rpc", line).launch(self.swim)
 

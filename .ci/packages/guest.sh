@@ -175,7 +175,7 @@ for host in 1 2 3; do
     ip address add "10.9.0.$host/24" dev eth0
 done
 
-secure_a_fresh_host "$key"
+secure_a_fresh_host
 on_a_fresh_host deb
 # This is how needrestart reads its settings.
 perl -e 'do $_ for </etc/needrestart/conf.d/*.conf>; %rules = %{$nrconf{override_rc}};

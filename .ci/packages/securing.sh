@@ -11,7 +11,7 @@ both_are_alive() {
     swim ready -members=2 -timeout=2m
 }
 
-secure_a_fresh_host() { # the key in the manual's rotation
+secure_a_fresh_host() {
     echo '=== the manual: a keyring'
     local first
     ip link add name eth1 up type dummy
@@ -20,7 +20,7 @@ secure_a_fresh_host() { # the key in the manual's rotation
     add deb first
     grep -qF "$(<make-keyring)" said
     grep -qF "$(head -n 1 use-keyring)" said
-    swim validate /etc/swim |& fails grep -i warning
+    fails swim validate /etc/swim
     # The manual's hosts have one network, and one agent each.
     echo '{"bind": "10.0.0.1"}' >/etc/swim/guest.json
     sh -e make-keyring
@@ -32,13 +32,14 @@ secure_a_fresh_host() { # the key in the manual's rotation
 
     echo '=== the manual: a rotation'
     first=$(jq -r '.[0]' keyring)
-    sed -n "s/^\\$ //; T; s|$1|$first|; p" rotate | sh -e
+    sed -n 's/^\$ //p' rotate | sh -e
     fails grep -qF "$first" /var/lib/swim/keyring
     systemctl restart swim
     both_are_alive
 
     echo '=== the manual: local users'
     runuser -u nobody -- swim members
+    fails runuser -u nobody -- swim event deploy
     fails runuser -u nobody -- swim keys -list
     (
         # shellcheck source=/dev/null

@@ -17,7 +17,7 @@ thread_local! {
 
 /// The program.
 async fn write_invoices<R: Runtime>(cluster: &Cluster<R>, database: &Database) {
-    let (leader, runtime) = (cluster.elect("invoices", MACHINES.len()), cluster.runtime());
+    let (leader, runtime) = (cluster.elect_without_snapshot("invoices", MACHINES.len()), cluster.runtime());
     let mut last = 0;
     while leader.elected().await {
         let Some(token) = leader.token() else { continue };

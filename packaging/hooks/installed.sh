@@ -29,18 +29,18 @@ if [ -d /run/systemd/system ] && systemctl is-active --quiet swim.service; then
 elif $had_settings; then
     cat <<'END'
 The swim agent was not started, and /etc/swim is unchanged. /usr/share/swim/swim.json has the recommended settings.
-Without a key or TLS, anyone who reaches port 7946 can join it. If you have set one, run `systemctl enable --now swim`.
+Once it has a key, TLS or allowed_networks, run `systemctl enable --now swim`.
 END
 else
     cat <<'END'
-The swim agent was not started. Without a key or TLS, anyone who reaches port 7946 can join it. To set it up:
+The swim agent was not started, because it needs a key. To set it up:
   1. Make a keyring, once for the whole cluster, and copy it to each host:
        (umask 077 && echo "[\"$(swim keygen)\"]" > keyring)
   2. On each host, give it to the agent:
        install -m 600 -o swim -g swim keyring /var/lib/swim/keyring
   3. In /etc/swim/swim.json, add "keyring_file": "/var/lib/swim/keyring", and list some members in "retry_join".
   4. Run `systemctl enable --now swim`.
-Any local user can read the key with `swim keys -list`, unless you set "rpc_auth"; see `man swim`.
+Other users than root and swim can only list the members, unless you set "rpc_auth"; see `man swim`.
 END
 fi
 

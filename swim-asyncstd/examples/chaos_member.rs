@@ -59,7 +59,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 
 async fn serve<R: Runtime>(options: Options, voters: usize) -> Result<(), Box<dyn Error>> {
     let cluster = Cluster::<R>::start(options).await?;
-    cluster.runtime().spawn(lead(cluster.clone(), cluster.elect("job", voters)));
+    cluster.runtime().spawn(lead(cluster.clone(), cluster.elect("job", voters)?));
 
     let (input_open, input_ended) = async_std::channel::bounded::<()>(1);
     let commanded = cluster.clone();

@@ -180,6 +180,8 @@ impl Runtime for Turmoil {
 pub struct Datagrams(UdpSocket);
 
 impl Udp for Datagrams {
+    const IS_SIMULATED: bool = true;
+
     async fn readable(&self) -> io::Result<()> {
         self.0.readable().await
     }

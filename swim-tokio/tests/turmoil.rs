@@ -58,7 +58,7 @@ async fn serve(name: &str, seen: Rc<RefCell<Seen>>) -> turmoil::Result {
         runtime.fill_random(&mut bytes)?;
         seen.borrow_mut().random.push(bytes);
     }
-    let leader = cluster.elect("job", 3);
+    let leader = cluster.elect_without_snapshot("job", 3);
     loop {
         tokio::time::sleep(Duration::from_millis(500)).await;
         let (members, token, stats) = (cluster.members(), leader.token(), cluster.stats());

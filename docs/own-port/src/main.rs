@@ -53,7 +53,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     tracing_subscriber::fmt::init();
     let path = std::env::args().nth(1).ok_or("name a file with the options")?;
     let text = std::fs::read_to_string(path)?;
-    let options = Options::parse(&text, toml::from_str)?;
+    let options: Options = Options::parse(&text, toml::from_str)?;
 
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     let stop = async {

@@ -46,9 +46,9 @@ async fn ask(agent: &Arc<Agent>, bytes: &[u8]) -> Vec<u8> {
     };
     let mut answer = Vec::new();
     let turns = Semaphore::new(1);
-    let hosts = Hosts::new(true, &["a".to_owned()]);
+    let hosts = Hosts::new(&["a".to_owned()]);
     let exchange = server::exchange(far, &turns, |request| {
-        let access = hosts.check(&request.host());
+        let access = hosts.check(true, &request.host());
         http::answer(Arc::clone(agent), access, request)
     });
     let (read, ..) = tokio::join!(reader.read_to_end(&mut answer), client, exchange);

@@ -71,7 +71,8 @@ pub(crate) fn check_snapshot(sizes: &BTreeMap<String, usize>, snapshot: &str, is
 impl Elections {
     pub(crate) fn enter(cluster: &Cluster, sizes: BTreeMap<String, usize>) -> Self {
         let enter = |(name, size): (String, usize)| {
-            let leader = cluster.elect(&name, size);
+            // `check_snapshot` has made the exception for `-dev`.
+            let leader = cluster.elect_without_snapshot(&name, size);
             (name, (size, leader))
         };
         Self(sizes.into_iter().map(enter).collect())

@@ -44,10 +44,10 @@ until_listed() {
     until serf members -name=replaced -status="$1" -tag="role=$2" | grep -q .; do sleep 0.1; done
 }
 
-# Program and role: an agent that takes the place of the last one.
+# Program, role and a further flag: an agent that takes the place of the last one.
 replace() {
     [ -z "$agent" ] || kill -KILL "$agent"
-    $neighbour "$1" agent -profile=local -node=replaced -bind=0.0.0.0 -join=10.77.0.1 -tag="role=$2" >/dev/null 2>&1 &
+    $neighbour "$1" agent -profile=local -node=replaced -bind=0.0.0.0 -join=10.77.0.1 -tag="role=$2" $3 >/dev/null 2>&1 &
     agent=$!
     until_listed alive "$2"
     echo "$2 is alive"
@@ -60,6 +60,6 @@ replace() {
 
 agent=
 replace serf first
-replace "$0" second
+replace "$0" second -allow=10.77.0.0/24
 replace serf third
 "#;

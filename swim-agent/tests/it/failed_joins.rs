@@ -20,7 +20,7 @@ until_said a 'udp-only.*firewall'
 fn a_join_without_a_route_says_so() {
     let script = r#"
 ip route add blackhole 10.8.0.0/16
-$swim agent -node=c -bind=127.0.0.3 -rpc-addr="unix:$PWD/c" -transport=udp-only >c.log 2>&1 &
+$swim agent $open -node=c -bind=127.0.0.3 -rpc-addr="unix:$PWD/c" -transport=udp-only >c.log 2>&1 &
 until [ -S c ]; do sleep 0.1; done
 for seed in 10.7.0.1 10.8.0.1 '[fd00::1]:7946'; do
     $swim join -rpc-addr="unix:$PWD/c" $seed 2>&1 | grep -o 'no route to host\|no answer\|tcp'

@@ -330,6 +330,8 @@ pub(crate) fn in_a_network_of_its_own(script: &str) -> Vec<String> {
 const COMMON: &str = r#"
 set -e
 swim=$0
+# For agents without a key on other addresses than loopback. This network has no other hosts.
+open='-allow=0.0.0.0/0 -allow=::/0'
 ip link set lo up
 
 start() {

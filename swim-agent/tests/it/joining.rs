@@ -137,7 +137,7 @@ fn corrected_members_to_join() {
 /// An address without a host, such as `:7946`, stands for all interfaces of this machine, for IPv4 and IPv6.
 #[test]
 fn both_address_families() {
-    let a = Agent::start("a", &["-bind=:0", "-rpc-addr=:0", "-advertise=127.0.0.1:1"]);
+    let a = Agent::start("a", &["-bind=:0", "-allow=127.0.0.0/8", "-rpc-addr=:0", "-advertise=127.0.0.1:1"]);
     let (rpc, port) = (a.rpc.rsplit(':').next().unwrap(), a.bind.port());
     let hosts: &[&str] = if TcpListener::bind("[::1]:0").is_ok() { &["127.0.0.1", "[::1]"] } else { &["127.0.0.1"] };
     for host in hosts {

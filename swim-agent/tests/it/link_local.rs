@@ -33,8 +33,8 @@ link_local() {
 }
 until [ -n "$(link_local)" ]; do sleep 0.1; done
 
-"$swim" agent -profile=local -node=c -bind='[fd00::1]' -rpc-addr="unix:$PWD/c" >c.log 2>&1 &
-$neighbour "$swim" agent -profile=local -node=d -bind='[::]' -advertise='[fd00::2]' -rpc-addr="unix:$PWD/d" >d.log 2>&1 &
+"$swim" agent $open -profile=local -node=c -bind='[fd00::1]' -rpc-addr="unix:$PWD/c" >c.log 2>&1 &
+$neighbour "$swim" agent $open -profile=local -node=d -bind='[::]' -advertise='[fd00::2]' -rpc-addr="unix:$PWD/d" >d.log 2>&1 &
 until [ -S c ] && [ -S d ]; do sleep 0.1; done
 "$swim" join -rpc-addr="unix:$PWD/c" "[$(link_local)%here]:7946"
 until_counted c alive 2

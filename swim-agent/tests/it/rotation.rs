@@ -5,6 +5,9 @@ use std::process::Command;
 
 use crate::support::{Agent, Directory, TOKEN, UNHURRIED, run};
 
+const OLD: &str = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
+const NEW: &str = "ZmVkY2JhOTg3NjU0MzIxMGZlZGNiYTk4NzY1NDMyMTA=";
+
 #[test]
 fn the_documented_rotation() {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/security.md");
@@ -13,11 +16,9 @@ fn the_documented_rotation() {
     let (_, block) = section.split_once("```console\n").unwrap();
     let (block, _) = block.split_once("```").unwrap();
     let (commands, prints): (Vec<_>, Vec<_>) = block.lines().partition(|line| line.starts_with("$ "));
-    let (_, old) = block.split_once("\n$ old=").unwrap();
-    let (old, _) = old.split_once(' ').unwrap();
 
     let directory = Directory::new("rotation");
-    let files = ["a.json", "b.json"].map(|name| directory.write(name, &format!("[\"{old}\"]")));
+    let files = ["a.json", "b.json"].map(|name| directory.write(name, &format!("[\"{OLD}\"]")));
     let a = Agent::start("a", &[UNHURRIED, "-keyring-file", &files[0]]);
     let b = Agent::start("b", &[UNHURRIED, "-keyring-file", &files[1], "-join", &a.bind.to_string()]);
     for agent in [&a, &b] {
@@ -33,14 +34,33 @@ fn the_documented_rotation() {
     assert_eq!((finished.stdout.trim_end(), &*finished.stderr), (&*prints.join("\n"), ""));
     for file in files {
         let keys = std::fs::read_to_string(file).unwrap();
-        assert!(!keys.contains(old) && keys.matches("=\"").count() == 1, "only the new key is left: {keys}");
+        assert!(!keys.contains(OLD) && keys.matches("=\"").count() == 1, "only the new key is left: {keys}");
     }
 }
 
 #[test]
+fn a_rotation_that_has_failed_can_be_run_again() {
+    let directory = Directory::new("again");
+    let keyring = directory.write("a", &format!("[\"{OLD}\"]"));
+    let stored = || serde_json::from_slice::<Vec<String>>(&std::fs::read(&keyring).unwrap()).unwrap();
+    let a = Agent::start("a", &[TOKEN, UNHURRIED, "-keyring-file", &keyring]);
+    let b = Agent::start("b", &[UNHURRIED, "-encrypt", OLD, "-join", &a.bind.to_string()]);
+    a.members_until(|members| members.matches("alive").count() == 2);
+    let said = a.swim("keys", &["-rotate"]);
+    assert!(said.code == Some(1) && said.stdout.contains("would restart with the old key: b."), "{said:?}");
+    assert_eq!(stored(), [OLD]);
+
+    assert_eq!(a.swim("keys", &["-install", &format!("@{}", directory.write("new", NEW))]).code, Some(0));
+    assert_eq!(stored(), [OLD, NEW]);
+    b.swim("leave", &[]);
+    a.members_until(|members| members.contains("left"));
+    let said = a.swim("keys", &["-rotate"]);
+    let [key] = &stored()[..] else { panic!("{said:?}") };
+    assert!(said.code == Some(0) && ![OLD, NEW].contains(&key.as_str()) && !said.stdout.contains(key), "{said:?}");
+}
+
+#[test]
 fn members_that_would_lose_a_new_key_are_named() {
-    const OLD: &str = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
-    const NEW: &str = "ZmVkY2JhOTg3NjU0MzIxMGZlZGNiYTk4NzY1NDMyMTA=";
     let directory = Directory::new("unstored");
     let a = Agent::start("a", &[TOKEN, UNHURRIED, "-keyring-file", &directory.write("keys", &format!("[\"{OLD}\"]"))]);
     let _b = Agent::start("b", &[UNHURRIED, "-encrypt", OLD, "-join", &a.bind.to_string()]);
@@ -53,8 +73,6 @@ fn members_that_would_lose_a_new_key_are_named() {
 
 #[test]
 fn a_key_is_not_used_if_that_would_lock_a_member_out() {
-    const OLD: &str = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
-    const NEW: &str = "ZmVkY2JhOTg3NjU0MzIxMGZlZGNiYTk4NzY1NDMyMTA=";
     let directory = Directory::new("lockout");
     let keyring = directory.write("a", &format!("[\"{OLD}\", \"{NEW}\"]"));
     let a = Agent::start("a", &[TOKEN, UNHURRIED, "-keyring-file", &keyring]);

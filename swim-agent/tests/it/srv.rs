@@ -415,7 +415,7 @@ fn an_agent_on_all_interfaces_does_not_join_itself() {
     }
     let nameserver = Nameserver::start(Manner::IsEmpty);
     let retry = format!("-retry-join={NAME}");
-    let flags = ["-advertise=192.0.2.1", &retry, "-retry-interval=1s", &nameserver.flag()];
+    let flags = ["-advertise=192.0.2.1", "-allow=0.0.0.0/0", &retry, "-retry-interval=1s", &nameserver.flag()];
     let mut a = Agent::start_at("0.0.0.0", "a", &flags);
     let own = [[127, 0, 0, 1], [127, 0, 1, 1], [10, 9, 8, 7]].map(|ip| SocketAddr::from((ip, a.bind.port())));
     nameserver.change(Manner::Tells { members: own.to_vec(), addresses: true });

@@ -209,6 +209,8 @@ pub(super) struct WatchedUdp<U> {
 }
 
 impl<U: Udp> Udp for WatchedUdp<U> {
+    const IS_SIMULATED: bool = U::IS_SIMULATED;
+
     async fn readable(&self) -> io::Result<()> {
         self.watch.stall();
         self.inner.readable().await

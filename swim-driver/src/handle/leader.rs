@@ -8,6 +8,7 @@ use futures_lite::future::{or, pending};
 use swim_core::{ElectionProblem, Instant, Leadership, Name};
 
 use crate::handle::cluster::Cluster;
+use crate::handle::errors::ElectError;
 use crate::runtime::Runtime;
 use crate::state::clock::since_epoch;
 use crate::state::shared::Shared;
@@ -45,13 +46,22 @@ impl<R: Runtime> Cluster<R> {
     ///
     /// Elections require the native protocol. With Serf's protocol, no member leads, and an error is logged.
     ///
+    /// # Errors
+    ///
+    /// Returns an error if this member has no [`snapshot`](crate::Options::snapshot), which keeps the fencing tokens
+    /// rising across restarts.
+    ///
+    /// # Examples
+    ///
     /// ```
     /// # use swim_tokio::{Cluster, Options};
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
+    /// # let path = std::env::temp_dir().join(format!("elect-{}.snapshot", std::process::id()));
+    /// # let options = Options { snapshot: Some(path.clone()), ..Options::local("a", "127.0.0.1:0".parse()?) };
+    /// # let cluster = Cluster::start(options).await?;
     /// # async fn job() {}
-    /// let leader = cluster.elect("backup", 1);
+    /// let leader = cluster.elect("backup", 1)?;
     /// while leader.elected().await {
     ///     tokio::select! {
     ///         () = job() => {}
@@ -59,10 +69,19 @@ impl<R: Runtime> Cluster<R> {
     ///     }
     /// #   break;
     /// }
+    /// # cluster.shutdown().await;
+    /// # std::fs::remove_file(path)?;
     /// # Ok(())
     /// # }
     /// ```
-    pub fn elect(&self, name: &str, size: usize) -> Leader<R> {
+    pub fn elect(&self, name: &str, size: usize) -> Result<Leader<R>, ElectError> {
+        self.shared().snapshot.is_some().ok_or(ElectError::NoSnapshot)?;
+        Ok(self.elect_without_snapshot(name, size))
+    }
+
+    /// Like [`elect`](Self::elect), but needs no snapshot. Without one, the fencing token can decrease if most
+    /// participants restart and their clocks go back. Use this method if you do not use the token.
+    pub fn elect_without_snapshot(&self, name: &str, size: usize) -> Leader<R> {
         let shared = self.shared();
         let leader = Leader::new(shared, name.into());
         shared.call(|node, now| {
@@ -98,8 +117,7 @@ impl<R: Runtime> Leader<R> {
     /// when it changes.
     ///
     /// Each time a member becomes the leader, even if it has led before, its token is higher than every earlier token.
-    /// Give each participant a [`snapshot`](crate::Options::snapshot), so that this also holds across restarts. See
-    /// [Fencing tokens](crate#fencing-tokens) for the conditions.
+    /// See [Fencing tokens](crate#fencing-tokens) for the conditions.
     ///
     /// Tokens fit into an `i64`, and are not consecutive.
     ///
@@ -108,7 +126,7 @@ impl<R: Runtime> Leader<R> {
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let cluster = Cluster::start(Options::local("a", "127.0.0.1:0".parse()?)).await?;
-    /// let leader = cluster.elect("backup", 1);
+    /// # let leader = cluster.elect_without_snapshot("backup", 1);
     /// while leader.elected().await {
     ///     let Some(token) = leader.token() else { continue };
     ///     while leader.token() == Some(token) {

@@ -24,12 +24,14 @@ pub(crate) mod feed;
 #[cfg(feature = "explain")]
 mod journals;
 pub(crate) mod keys;
+pub(crate) mod lockout;
 #[doc(hidden)]
 pub mod metric_table;
 #[cfg(feature = "metrics-0-25")]
 pub(crate) mod metrics;
 mod own_streams;
 pub(crate) mod start;
+pub(crate) mod tag_filter;
 pub(crate) mod tls;
 pub(crate) mod watch;
 pub(crate) mod wire;

@@ -260,6 +260,10 @@ pub trait Runtime: Sized + Send + Sync + 'static {
 /// }
 /// ```
 pub trait Udp: Send + Sync + 'static {
+    /// Whether the runtime's network is simulated, so that no outside host can reach a member. A member then
+    /// [needs](crate#start-and-stop) neither a key nor `allowed_networks`.
+    const IS_SIMULATED: bool = false;
+
     /// Resolves when there may be a datagram to receive.
     fn readable(&self) -> impl Future<Output = io::Result<()>> + Send;
 

@@ -111,13 +111,18 @@ pub enum SeedError {
     /// not tell this from other failures, so the adapters report [`Resolve`](Self::Resolve) instead.
     #[error("cannot resolve the name: no such host")]
     NoSuchHost,
+    /// This member has neither a key nor TLS, and the seed is outside `config.swim.allowed_networks`.
+    #[error("without a key or TLS, this member talks only to loopback and to its allowed_networks")]
+    NotAllowed,
 }
 
 fn fmt_exchange(error: &ExchangeError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     let hint = if *error == ExchangeError::Closed {
-        "; check that the label and the wire format match, or read the seed's log"
+        "; check that the label and the wire format match, and the seed's allowed_networks, or read the seed's log"
     } else if *error == ExchangeError::Stream(StreamFailure::Reset) {
-        "; the seed's log may give the reason"
+        "; check the seed's allowed_networks, or read the seed's log"
+    } else if *error == ExchangeError::NoOffer {
+        "; also check the seed's allowed_networks"
     } else {
         ""
     };

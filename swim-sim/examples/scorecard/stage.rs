@@ -245,7 +245,7 @@ async fn member(runtime: Simulated, book: Rc<RefCell<Book>>, mut options: Option
     options.config.values.insert(KEY.into(), book.borrow().initial_value().into());
     let cluster = Cluster::<Simulated>::start(options).await.expect("the options are valid");
     let mut events = cluster.events();
-    let leader = voters.map(|size| cluster.elect("leader", size));
+    let leader = voters.map(|size| cluster.elect_without_snapshot("leader", size));
     let own = book.borrow_mut().add(runtime.now(), cluster.clone(), leader);
     let become_ready = async {
         cluster.synced().await;

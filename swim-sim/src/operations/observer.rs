@@ -116,7 +116,7 @@ pub(super) async fn program(all: Rc<RefCell<Observers>>, machine: String, runtim
     cluster.set(VALUE, value.to_be_bytes()).expect("the value is short");
     all.borrow_mut().running.values_mut().for_each(|other| other.buried.retain(|buried| *buried != name));
     let process = Process {
-        leader: voters.map(|size| cluster.elect("job", size)),
+        leader: voters.map(|size| cluster.elect_without_snapshot("job", size)),
         cluster: cluster.clone(),
         name,
         side,

@@ -9,7 +9,7 @@ use swim_sim::{Simulated, ms, secs};
 use crate::members::{Members, NAMES, stories};
 
 fn elect(all: &Members<'_>, names: &[&str], size: usize) -> Vec<Leader<Simulated>> {
-    names.iter().map(|name| all.at(name).elect("job", size)).collect()
+    names.iter().map(|name| all.at(name).elect_without_snapshot("job", size)).collect()
 }
 
 /// The index of the member that leads, and its token.
@@ -115,7 +115,7 @@ fn members_with_different_sizes_go_by_the_larger() {
 fn a_size_that_is_too_small_is_reported() {
     stories(10, async |all, rng| {
         all.start(&NAMES, rng, |_| {}).await;
-        assert_eq!(all.at("a").elect("other", 0).problem(), Some(ElectionProblem::SizeZero));
+        assert_eq!(all.at("a").elect_without_snapshot("other", 0).problem(), Some(ElectionProblem::SizeZero));
         let size = 1 + rng.below(3) as usize;
         let mut leaders = elect(all, &NAMES[..size], size);
         all.sim.sleep(secs(5)).await;
@@ -143,7 +143,7 @@ fn surplus_participants_survive_deploys_and_never_lead_in_both_halves() {
             let name = format!("p{number}");
             all.launch(&name, |_| {});
             all.sim.sleep(secs(2)).await;
-            leaders.push(all.at(&name).elect("job", 3));
+            leaders.push(all.at(&name).elect_without_snapshot("job", 3));
             names.push(name);
             watch(all, leaders, secs(15)).await;
         };
@@ -232,7 +232,7 @@ fn a_replacement_is_not_reported() {
         let (old, _) = watch(all, &leaders, secs(5)).await.expect("one leads");
         all.sim.crash(NAMES[old]);
         all.sim.sleep(ms(10)).await;
-        leaders[old] = all.at("d").elect("job", 3);
+        leaders[old] = all.at("d").elect_without_snapshot("job", 3);
         for _ in 0..100 {
             all.sim.sleep(ms(100)).await;
             assert!(leaders.iter().all(|leader| leader.problem().is_none()));
@@ -268,7 +268,7 @@ fn a_second_call_changes_the_size() {
         all.sim.crash(NAMES[(first.0 + 1) % 3]);
         assert_eq!(watch(all, &leaders, secs(10)).await, Some(first), "two of three are enough");
         assert_eq!(leaders[first.0].problem(), None);
-        let _resized = all.at(NAMES[first.0]).elect("job", 5);
+        let _resized = all.at(NAMES[first.0]).elect_without_snapshot("job", 5);
         assert_eq!(leading(&leaders), None, "two of five are not");
     });
 }

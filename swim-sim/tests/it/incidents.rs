@@ -51,7 +51,7 @@ fn incident(seed: u64, directory: &TempDir, world: &'static str, fault: &str) {
             "missed_rotation" => {
                 let a = scene.member("a");
                 while !a.keys().install(&[2; 32]).await.unwrap().is_complete() {}
-                while !a.keys().use_key(&[2; 32]).await.unwrap().is_complete() {}
+                while !a.keys().unchecked().use_key(&[2; 32]).await.unwrap().is_complete() {}
                 // It comes back with the old key, which the others still accept.
                 scene.member("d").shutdown().await;
                 sim.restart("d");

@@ -5,7 +5,10 @@ use core::cell::RefCell;
 use std::rc::Rc;
 
 use futures_lite::future::{or, poll_once};
-use swim_driver::{Cluster, Delivery, ElectionProblem, Event, MemberInfo, Options, Ring, Runtime as _};
+use swim_driver::{
+    AskError, Cluster, Delivery, ElectError, ElectionProblem, Event, Key, KeyReport, MemberInfo, Options, Query, Ring,
+    Runtime as _,
+};
 use swim_sim::{Simulated, for_seeds, ms, run, secs};
 
 use crate::members::{NAMES, stories};
@@ -22,7 +25,7 @@ async fn back_up(name: &'static str, store: Rc<RefCell<Store>>, compares_token: 
     let mut options = Options::lan(name, ([0, 0, 0, 0], 7946).into());
     options.seeds = vec!["a".into(), "b".into()];
     let cluster = Cluster::<Simulated>::start(options).await.expect("the options are valid");
-    let (leader, runtime) = (cluster.elect("backup", 3), cluster.runtime());
+    let (leader, runtime) = (cluster.elect_without_snapshot("backup", 3), cluster.runtime());
     let job = async {
         while leader.elected().await {
             let Some(token) = leader.token() else { continue };
@@ -71,8 +74,8 @@ fn a_leader_that_regains_the_lead_within_a_step_takes_its_new_token() {
 fn missing_participants_are_reported_until_they_come() {
     stories(3, async |all, rng| {
         all.start(&NAMES[..3], rng, |_| {}).await;
-        let leaders = ["a", "b"].map(|name| all.at(name).elect("job", 5));
-        let misspelt = all.at("c").elect("jobs", 5);
+        let leaders = ["a", "b"].map(|name| all.at(name).elect_without_snapshot("job", 5));
+        let misspelt = all.at("c").elect_without_snapshot("jobs", 5);
         all.sim.sleep(secs(5)).await;
         assert_eq!(leaders[0].problem(), None, "the others may be about to start");
 
@@ -83,7 +86,7 @@ fn missing_participants_are_reported_until_they_come() {
         }
         assert_eq!(misspelt.problem(), Some(ElectionProblem::TooFew { participants: 1, missing: 2 }));
 
-        let _third = all.at("c").elect("job", 5);
+        let _third = all.at("c").elect_without_snapshot("job", 5);
         all.sim.sleep(secs(10)).await;
         assert!(leaders.iter().all(|leader| leader.problem().is_none() && leader.name().is_some()));
     });
@@ -93,7 +96,7 @@ fn missing_participants_are_reported_until_they_come() {
 fn participants_that_have_dropped_their_leader_are_missing() {
     stories(3, async |all, rng| {
         all.start(&NAMES[..3], rng, |options| options.journal_bytes_max = 1 << 20).await;
-        let [kept, dropped @ ..] = ["c", "a", "b"].map(|name| all.at(name).elect("job", 3));
+        let [kept, dropped @ ..] = ["c", "a", "b"].map(|name| all.at(name).elect_without_snapshot("job", 3));
         all.sim.sleep(secs(5)).await;
         drop(dropped);
         all.sim.sleep(secs(30)).await;
@@ -192,5 +195,59 @@ fn names_and_payloads_may_be_text_or_bytes() {
         for sent in [a.send(b"b", &[], Delivery::Stream).await, a.send(b"b", &[0; 9], Delivery::Stream).await] {
             sent.expect("b runs");
         }
+    });
+}
+
+#[test]
+fn an_election_needs_a_snapshot() {
+    stories(1, async |all, rng| {
+        all.start(&["a"], rng, |_| {}).await;
+        assert_eq!(all.at("a").elect("job", 1).err(), Some(ElectError::NoSnapshot));
+    });
+}
+
+#[test]
+fn a_filter_must_match_the_whole_tag() {
+    stories(1, async |all, rng| {
+        all.start(&["a"], rng, |options| options.config.tags.insert("env", "prod")).await;
+        all.start(&["b"], rng, |options| options.config.tags.insert("env", "preprod")).await;
+        let ask =
+            |pattern| all.at("a").query(Query { name: b"q", filter_tags: &[("env", pattern)], ..Query::default() });
+        for (pattern, expected) in [("prod", [1, 0]), ("prod$", [2, 1])] {
+            ask(pattern).unwrap();
+            all.sim.sleep(secs(1)).await;
+            assert_eq!(["a", "b"].map(|name| all.count(name, |event| matches!(event, Event::Query { .. }))), expected);
+        }
+        assert_eq!(["", "("].map(|pattern| ask(pattern).err()), [Some(AskError::Filter); 2]);
+    });
+}
+
+#[test]
+fn a_key_is_not_used_if_that_would_lock_a_member_out() {
+    stories(1, async |all, rng| {
+        let (old, new, files) = (Key::new(&[1; 32]).unwrap(), [2; 32], tempfile::tempdir().unwrap());
+        for name in ["a", "b", "c"] {
+            let change = |options: &mut Options| {
+                options.config.wire.keyring.add(old.clone()).unwrap();
+                options.keyring_file = (name != "c").then(|| files.path().join(name));
+            };
+            all.start(&[name], rng, change).await;
+        }
+        let a = all.at("a");
+        let is_refused = |report: KeyReport, member: &str, reason: &str| {
+            assert!(!report.is_complete() && report.messages[member.as_bytes()].contains(reason), "{report:?}");
+            assert_eq!(all.at("b").keys().keyring()[0], old.id());
+        };
+        is_refused(a.keys().use_key(&new).await.unwrap(), "a", "only 0 of 3");
+        assert!(a.keys().install(&new).await.unwrap().is_complete());
+        is_refused(a.keys().use_key(&new).await.unwrap(), "c", "does not store");
+
+        all.sim.power_off("c");
+        assert!(!a.keys().use_key(&new).await.unwrap().is_complete(), "c does not answer");
+        all.sim.sleep(secs(10)).await;
+        is_refused(a.keys().use_key(&new).await.unwrap(), "c", "has failed");
+        a.force_leave(b"c", false).await.unwrap();
+        assert!(a.keys().use_key(&new).await.unwrap().is_complete());
+        assert_ne!(all.at("b").keys().keyring()[0], old.id());
     });
 }

@@ -17,7 +17,7 @@ async fn stand(name: &'static str, leaders: Leaders) {
     let mut options = Options::lan(name, "0.0.0.0:7946".parse().expect("an address"));
     options.seeds = NAMES.map(String::from).to_vec();
     let cluster = Cluster::<Simulated>::start(options).await.expect("a free port");
-    let old = leaders.lock().expect("no panic").insert(name, cluster.elect("job", NAMES.len()));
+    let old = leaders.lock().expect("no panic").insert(name, cluster.elect_without_snapshot("job", NAMES.len()));
     drop(old);
     cluster.stopped().await;
 }

@@ -72,7 +72,7 @@ async fn serve(name: &'static str, state: Arc<Mutex<State>>, storage: Storage, b
 }
 
 async fn write(cluster: Cluster<Simulated>, storage: Storage, bug: Option<Bug>) {
-    let leader = cluster.elect("writer", ALL.len());
+    let leader = cluster.elect_without_snapshot("writer", ALL.len());
     while leader.elected().await {
         let Some(token) = leader.token() else { continue };
         for _ in (0..20).take_while(|_| bug == Some(Bug::Leader) || leader.token() == Some(token)) {

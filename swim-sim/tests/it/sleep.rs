@@ -69,7 +69,7 @@ fn a_newcomer_that_was_away_gets_no_events_from_before_its_join() {
 fn a_lease_ends_during_a_suspend() {
     stories(3, async |members, rng| {
         members.start(&["a", "b", "c"], rng, |_| ()).await;
-        let leaders = ["a", "b", "c"].map(|name| (name, members.at(name).elect("job", 3)));
+        let leaders = ["a", "b", "c"].map(|name| (name, members.at(name).elect_without_snapshot("job", 3)));
         members.sim.sleep(secs(10)).await;
         let (name, first) = leaders.iter().find(|(_, it)| it.is_local()).unwrap();
         members.sim.suspend(name, secs(20));

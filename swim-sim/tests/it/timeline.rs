@@ -334,7 +334,7 @@ fn messages_are_decoded_but_keys_and_markup_stay_harmless() {
             // On Serf's wire, gossip sometimes misses a member.
             while !a.keys().install(&second).await.unwrap().is_complete() {}
             while !a.keys().list().await.unwrap().is_complete() {}
-            while !a.keys().use_key(&second).await.unwrap().is_complete() {}
+            while !a.keys().unchecked().use_key(&second).await.unwrap().is_complete() {}
             while !a.keys().remove(&first).await.unwrap().is_complete() {}
             scene.member("f").leave().await.unwrap();
             sim.sleep(secs(10)).await;
@@ -432,7 +432,7 @@ fn an_election_shows_in_the_timeline_and_not_among_the_messages() {
     let directory = TempDir::new().unwrap();
     let leader = run(1, async |sim| {
         let scene = Scene::start(sim, &directory, |_| {}).await;
-        let leaders = ["a", "b", "c"].map(|name| scene.member(name).elect("job", 3));
+        let leaders = ["a", "b", "c"].map(|name| scene.member(name).elect_without_snapshot("job", 3));
         scene.member("a").send(b"c", b"hello", Delivery::Stream).await.unwrap();
         sim.sleep(secs(20)).await;
         scene.member("c").shutdown().await;

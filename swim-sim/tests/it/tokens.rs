@@ -25,7 +25,7 @@ impl Disks {
         }
         all.sim.sleep(secs(2)).await;
         names.iter().for_each(|name| all.sim.step_clock(name, ahead));
-        names.iter().map(|name| all.at(name).elect("job", 3)).collect()
+        names.iter().map(|name| all.at(name).elect("job", 3).expect("it has a snapshot")).collect()
     }
 
     fn token_lines(&self, name: &str) -> Vec<String> {

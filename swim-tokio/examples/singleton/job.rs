@@ -17,11 +17,12 @@ pub(crate) async fn serve<R: Runtime>(
     let name = options.config.name.to_string();
     let cluster = Cluster::<R>::start(options).await?;
     println!("members at {}", cluster.bound_address());
-    let leader = cluster.elect("job", size);
+    // A job that writes to a store needs `options.snapshot` and `elect`, so that its token never decreases.
+    let leader = cluster.elect_without_snapshot("job", size);
     let job = async {
         // This loop ends when the member leaves or stops.
         while leader.elected().await {
-            // A job that writes to a store sends this token along. It changes if the lead is lost and regained.
+            // Such a job sends this token along. It changes if the lead is lost and regained.
             let Some(token) = leader.token() else { continue };
             while leader.token() == Some(token) {
                 work(&name);

@@ -46,12 +46,17 @@ fn no_method_outwaits_its_result() {
             within(rig, quick, "use_native_wire", cluster.use_native_wire()).await.unwrap();
             assert!(within(rig, quick, "keys.list", cluster.keys().list()).await.unwrap().is_complete());
             assert!(within(rig, quick, "keys.install", cluster.keys().install(&new)).await.unwrap().is_complete());
-            assert!(within(rig, quick, "keys.use_key", cluster.keys().use_key(&new)).await.unwrap().is_complete());
+            assert!(
+                within(rig, quick, "keys.use_key", cluster.keys().unchecked().use_key(&new))
+                    .await
+                    .unwrap()
+                    .is_complete()
+            );
             assert!(within(rig, quick, "keys.remove", cluster.keys().remove(&old)).await.unwrap().is_complete());
             within(rig, quick, "force_leave", cluster.force_leave(b"gone", true)).await.unwrap();
             let mut answers = cluster.query(Query { name: b"unanswered", ..Query::default() }).unwrap();
             within(rig, secs(7), "query", async { while answers.next().await.is_some() {} }).await;
-            assert!(within(rig, secs(5), "elected", cluster.elect("job", 1).elected()).await);
+            assert!(within(rig, secs(5), "elected", cluster.elect_without_snapshot("job", 1).elected()).await);
             within(rig, ms(1500), "leave", cluster.leave()).await.unwrap();
             within(rig, quick, "shutdown", cluster.shutdown()).await;
         });

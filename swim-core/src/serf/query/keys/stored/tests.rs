@@ -122,6 +122,29 @@ fn changes_are_answered_when_they_are_stored() {
 }
 
 #[test]
+fn no_key_is_retired_while_a_restart_would_bring_back_other_keys() {
+    let mut member = Member::new();
+    let keys = |member: &Member| Vec::from_iter(member.keyring.keys().map(|key| key.as_bytes()[0]));
+    member.hear("_serf_install-key", 2);
+    member.stored(1, Err("read-only"));
+    member.hear("_serf_use-key", 2);
+    member.hear("_serf_remove-key", 2);
+    assert_eq!(keys(&member), [1, 2]);
+
+    member.stored(1, Ok(()));
+    member.hear("_serf_use-key", 2);
+    member.stored(2, Err("read-only"));
+    member.hear("_serf_remove-key", 1);
+    assert_eq!(keys(&member), [2, 1]);
+
+    // The repetition of the step makes the application try again.
+    member.hear("_serf_use-key", 2);
+    member.stored(3, Ok(()));
+    member.hear("_serf_remove-key", 1);
+    assert_eq!(keys(&member), [2]);
+}
+
+#[test]
 fn what_fails_or_changes_nothing_is_answered_at_once() {
     let mut member = Member::new();
     member.hear("_serf_use-key", 2);
