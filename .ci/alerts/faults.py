@@ -32,7 +32,7 @@ def send_event(scene: Scene, number: int, size: int = 400) -> None:
 def roll(scene: Scene, *flags: str) -> None:
     def start(number: int) -> None:
         snapshot = f"-snapshot={number}.snapshot"
-        scene.start(number, *flags, "-retry-join=10.9.0.2", snapshot, "-rejoin", leave_on_terminate=True)
+        scene.start(number, *flags, "-retry-join=10.9.0.2", snapshot)
 
     for number in range(1, 5):
         start(number)

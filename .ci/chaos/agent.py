@@ -78,7 +78,7 @@ class Agent(Host):
         Path(self.name, "swim.json").write_text(json.dumps(settings))
 
     async def start(self) -> None:
-        address = [f"-advertise={self.address}"] if self.old else []
+        address = [f"-advertise={self.address}", "-rejoin"] if self.old else []
         flags = [*self.flags, *address, *([f"-election=job:{VOTERS}"] if self.votes else [])]
         prefix = self.begin_process()
         agent = self.configured(prefix, self.process.file("log"))

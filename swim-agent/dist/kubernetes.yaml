@@ -47,7 +47,7 @@ spec:
         - name: swim
           image: registry.example.org/swim:0.3.0
           # Without a host in -bind, the agent listens on IPv4 and IPv6.
-          # The label keeps a clone of this namespace out of the cluster. docs/install.md explains how to add it to
+          # The label keeps a clone of this namespace out of the cluster. docs/security.md explains how to add it to
           # running pods.
           args: [agent, -config-dir=/etc/swim, "-bind=:7946", -advertise=$(POD_IP), "-metrics-addr=:9100",
                  -label=$(POD_NAMESPACE)]

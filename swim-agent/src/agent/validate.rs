@@ -31,12 +31,7 @@ fn check(launch: &Launch, console: &Console, warn: fn(&str)) -> Result<(), Strin
     Log::new(console.clone(), Level::Warn, plan.log_format, None).install();
     plan.complete()?;
     protections::check(&plan.settings, &plan.options.config.wire.keyring, warn)?;
-    ValuesFile::check(&plan.settings.values_file)?;
-    if plan.settings.values_file.is_empty()
-        && let Err(error) = ValuesFile::check_beside(&plan.settings.snapshot_path)
-    {
-        warn(&format!("on this host, the agent would refuse to set values: {error}"));
-    }
+    ValuesFile::check(&plan.settings, warn)?;
     let failed = |error| format!("Failed to start the runtime: {}", io_text(&error));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
     let result = runtime.block_on(async {

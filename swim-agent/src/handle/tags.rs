@@ -1,4 +1,4 @@
-//! Changes this member's tags, and the tags file if there is one (Serf: `agent.go`, SetTags).
+//! Changes this member's tags, and stores them in the tags file or the values file (Serf: `agent.go`, SetTags).
 
 use core::future::poll_fn;
 use core::pin::pin;
@@ -7,11 +7,14 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use swim_tokio::swim_core::{Config, Tags};
+use swim_tokio::swim_core::{Config, ConfigError, Tags};
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
+use tracing::{info, warn};
 
+use crate::handle::values::format::StoredTags;
 use crate::handle::{Agent, files};
+use crate::program::Conventions;
 
 /// The path of the tags file, if there is one. The lock is held while the tags are changed, so that concurrent changes
 /// reach the file and the cluster in the same order.
@@ -26,33 +29,65 @@ impl TagsFile {
 }
 
 /// A change of tags. If a tag is both set and deleted, it ends up set.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug)]
 pub(crate) struct TagChange {
     pub(crate) set: BTreeMap<String, String>,
     pub(crate) delete: Vec<String>,
+    /// The tags of the configuration, if the change comes from there.
+    pub(crate) configured: Option<BTreeMap<String, String>>,
 }
 
 impl TagChange {
-    /// The change that turns `old` into `new`, and leaves all other tags alone.
+    /// The change of the configured tags from `old` to `new`, which leaves all other tags alone.
     pub(crate) fn between(old: &BTreeMap<String, String>, new: &BTreeMap<String, String>) -> Self {
         let mut set = new.clone();
         set.retain(|key, value| old.get(key) != Some(value));
-        Self { set, delete: old.keys().filter(|key| !new.contains_key(*key)).cloned().collect() }
+        let delete = old.keys().filter(|key| !new.contains_key(*key)).cloned().collect();
+        Self { set, delete, configured: Some(new.clone()) }
     }
+
+    /// What becomes of the `current` tags, or why a member with this `config` would refuse that.
+    fn applied(&self, current: &Tags, config: &Config) -> Result<Tags, String> {
+        let kept = current.iter().filter(|(key, _)| !self.delete.iter().any(|deleted| deleted == key));
+        let tags: Tags = kept.chain(self.set.iter().map(|(key, value)| (key.as_str(), value.as_str()))).collect();
+        let checked = tags.check_with(config.serf.protocol, config.zone.as_deref());
+        checked.map(|()| tags).map_err(|error| ConfigError::Tags(error).to_string())
+    }
+}
+
+/// Whether the values file keeps the changes of `swim tags`.
+pub(crate) fn are_with_values(has_tags_file: bool) -> bool {
+    !has_tags_file && !Conventions::current().reload_replaces_tags
+}
+
+/// Gives `config` the tags of the last run, with the changes in the configuration since then, as a reload would. Returns
+/// what to store instead of `stored`.
+pub(crate) fn restore(stored: &StoredTags, config: &mut Config) -> StoredTags {
+    let configured = to_map(&config.tags);
+    let current = stored.current.clone().into_iter().collect();
+    match TagChange::between(&stored.configured, &configured).applied(&current, config) {
+        Ok(tags) if tags == config.tags => {}
+        Err(_) if stored.current == stored.configured => {}
+        Ok(tags) => {
+            info!(target: "agent", "Restored the changes of 'swim tags', so the tags differ from the configured ones");
+            config.tags = tags;
+        }
+        Err(error) => warn!(target: "agent", "Dropping the changes of 'swim tags', which no longer fit: {error}"),
+    }
+    StoredTags { configured, current: to_map(&config.tags) }
+}
+
+pub(crate) fn to_map(tags: &Tags) -> BTreeMap<String, String> {
+    tags.iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
 }
 
 impl Agent {
     /// The tags that this member would have after `change`, or why the cluster would refuse them.
-    pub(crate) fn tags_after(&self, TagChange { set, delete }: &TagChange) -> Result<Tags, String> {
-        let current = self.cluster.tags();
-        let kept = current.iter().filter(|(key, _)| !delete.iter().any(|deleted| deleted == key));
-        let tags = kept.chain(set.iter().map(|(key, value)| (key.as_str(), value.as_str()))).collect();
-        let config = Config { tags, ..self.cluster.config() };
-        config.validate().map_err(|error| error.to_string())?;
-        Ok(config.tags)
+    pub(crate) fn tags_after(&self, change: &TagChange) -> Result<Tags, String> {
+        change.applied(&self.cluster.tags(), &self.cluster.config())
     }
 
-    /// Changes this member's tags, and waits until the change has spread.
+    /// Changes this member's tags, and waits until the change has spread and is stored.
     pub(crate) async fn change_tags(self: &Arc<Self>, change: TagChange) -> Result<(), String> {
         // If this future is dropped while it waits for the lock, no tags change.
         let file = Arc::clone(&self.tags_file.0).lock_owned().await;
@@ -72,12 +107,25 @@ impl Agent {
             // The first poll replaces the tags. After that, the future only waits until the change has spread, which
             // does not need the lock.
             let at_once = poll_fn(|cx| Poll::Ready(told.as_mut().poll(cx))).await;
+            let values_file = agent.values_file.as_ref().filter(|_| are_with_values(file.is_some()));
+            let storing = values_file.map(|values_file| {
+                values_file.store(|contents| {
+                    contents.tags.current = to_map(&agent.cluster.tags());
+                    if let Some(configured) = change.configured {
+                        contents.tags.configured = configured;
+                    }
+                })
+            });
             drop(file);
             let told = match at_once {
                 Poll::Ready(told) => told,
                 Poll::Pending => told.await,
             };
-            told.map_err(|error| error.to_string())
+            told.map_err(|error| error.to_string())?;
+            match storing {
+                Some(storing) => storing.after_publishing().await,
+                None => Ok(()),
+            }
         });
         replaced.await.unwrap_or_else(|error| Err(error.to_string()))
     }

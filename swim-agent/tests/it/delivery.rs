@@ -4,7 +4,7 @@ use serde_json::json;
 
 use crate::client::Client;
 use crate::metrics::{ask, value};
-use crate::support::{Agent, Directory, at_once, reserved};
+use crate::support::{Agent, Directory, NO_LEAVE, at_once, reserved};
 
 /// While `c` stands still, `a` sends more events than the members retain.
 #[test]
@@ -64,6 +64,7 @@ fn restart_with_waiting_events(signal: &str) {
         format!("-event-handler=user=printf $SERF_USER_EVENT >> {quick}"),
         format!("-event-handler=user=printf $SERF_USER_EVENT >> {slow}; while [ -e {gate} ]; do sleep 0.1; done"),
         "-handlers-at-once=2".to_owned(),
+        NO_LEAVE.to_owned(),
     ];
     let start = || Agent::start("b", &flags.each_ref().map(String::as_str));
     let subscribe = |agent| {

@@ -49,7 +49,7 @@ fn a_directory_of_serfs() {
     assert!(too_long.stdout.contains("user event exceeds configured limit of 600 bytes"), "{}", too_long.stdout);
     agent.signal("TERM");
     assert_eq!(agent.ended(), Some(0), "{}", agent.output);
-    assert!(fs::read_to_string(directory.path().join("snapshot")).unwrap().contains("leave\n"));
+    assert!(fs::read_to_string(directory.path().join("snapshot")).unwrap().contains("alive: web-1 "));
 }
 
 /// The agent starts with a directory of files that use every configuration key of Serf's agent, and every key that only

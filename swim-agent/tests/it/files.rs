@@ -142,21 +142,23 @@ fn keys_that_cannot_be_kept_are_reported() {
          as failed, because they would not survive a restart\n"
     ));
     let install = format!("-install={NEW}");
-    for change in [&install, &install, &format!("-use={NEW}")] {
-        let refused = agent.swim("keys", &[change]);
-        assert_eq!(refused.code, Some(1), "{change}");
+    for _ in 0..2 {
+        let refused = agent.swim("keys", &[&install]);
+        assert_eq!(refused.code, Some(1));
         let said = refused.stdout + &refused.stderr;
         assert!(said.contains(&format!("failed:  a  Failed to write keyring file {file}: file exists\n")), "{said}");
         assert!(said.contains("key: 1/1 nodes reported failure"), "{said}");
     }
+    let refused = agent.swim("keys", &["-force", "-use", NEW]);
+    assert!(refused.stdout.contains("The last key change has not been stored"), "{refused:?}");
     agent.wait_for(&format!("[ERR] agent: Failed to write keyring file {file}: file exists\n"));
     assert_eq!(fs::read_to_string(&file).unwrap(), format!("[\"{OLD}\"]"));
     assert_eq!(agent.swim("keys", &["-list"]).code, Some(0), "a listing needs no file");
 
     fs::remove_dir_all(&obstacle).unwrap();
     assert_eq!(agent.swim("keys", &[&install]).code, Some(0));
-    // The file is written before the reply is sent. It contains the earlier changes that could not be stored.
-    assert_eq!(fs::read_to_string(&file).unwrap(), format!("[\n  \"{NEW}\",\n  \"{OLD}\"\n]"));
+    // The file is written before the reply is sent. It contains the earlier change that could not be stored.
+    assert_eq!(fs::read_to_string(&file).unwrap(), format!("[\n  \"{OLD}\",\n  \"{NEW}\"\n]"));
     agent.wait_for(&format!("[INFO] agent: Wrote keyring file {file}, which could not be written before\n"));
 }
 

@@ -11,7 +11,7 @@ use std::time::Instant;
 use serde_json::json;
 
 use crate::client::Client;
-use crate::support::{Agent, Directory, PATIENCE, Running, UNHURRIED, at_once, on_localhost, vectors};
+use crate::support::{Agent, Directory, NO_LEAVE, PATIENCE, Running, UNHURRIED, at_once, on_localhost, vectors};
 
 /// Reads a file repeatedly until `enough` accepts its text, and returns the text.
 pub(crate) fn file_until(path: &Path, enough: impl Fn(&str) -> bool) -> String {
@@ -344,7 +344,7 @@ fn children_in_the_background_add_to_the_answer() {
 fn an_agent_that_stops_sends_the_answers_that_wait() {
     let script = format!("query:q=echo stopping; ({UNTIL_TOLD}) &");
     for signal in ["INT", "TERM"] {
-        let scene = Scene::new("stopping", &[&script, "user=echo next >> LOG"], &[UNHURRIED]);
+        let scene = Scene::new("stopping", &[&script, "user=echo next >> LOG"], &[UNHURRIED, NO_LEAVE]);
         let asker = Agent::start("b", &[UNHURRIED, &format!("-join={}", scene.agent.bind)]);
         let mut query = Running::start(&["query", &format!("-rpc-addr={}", asker.rpc), "-node=a", "-timeout=1h", "q"]);
         query.wait_for("Ack from 'a'");
@@ -459,7 +459,7 @@ fn a_script_may_outlive_its_agent() {
     let handler = "user:restart=kill -TERM $PPID; sleep 2; echo done >> LOG";
     let mut scene = Scene::new("outlive", &[handler], &[]);
     event(&scene.agent, "restart", "");
-    assert_eq!(scene.agent.ended(), Some(1));
+    assert_eq!(scene.agent.ended(), Some(0));
     scene.log_until(|log| log == "done\n");
 }
 

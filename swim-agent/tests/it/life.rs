@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use crate::support::{Agent, Directory};
+use crate::support::{Agent, Directory, NO_LEAVE};
 
 #[test]
 fn the_banner_comes_before_the_log() {
@@ -67,8 +67,8 @@ fn interrupt_leaves_and_ends_well() {
 }
 
 #[test]
-fn terminate_ends_at_once() {
-    let mut agent = Agent::start("a", &[]);
+fn terminate_can_end_at_once() {
+    let mut agent = Agent::start("a", &[NO_LEAVE]);
     agent.signal("TERM");
     assert_eq!(agent.ended(), Some(1), "{}", agent.output);
     assert!(agent.output.contains("==> Caught signal: terminated\n"));
@@ -179,7 +179,7 @@ fn hangup_does_not_stop_the_agent() {
     agent.signal("HUP");
     agent.wait_for_several(3, "==> Reloading configuration...\n");
     agent.signal("TERM");
-    assert_eq!(agent.ended(), Some(1), "{}", agent.output);
+    assert_eq!(agent.ended(), Some(0), "{}", agent.output);
 }
 
 /// If there is a tags file, the configuration must not contain tags. A reload reports such tags as an error, in the

@@ -4,7 +4,7 @@ use std::net::UdpSocket;
 
 use serde_json::Value;
 
-use crate::support::{Agent, Directory, TOKEN, reserved, swim};
+use crate::support::{Agent, Directory, NO_LEAVE, TOKEN, reserved, swim};
 
 /// With `-log-format=json`, everything that the agent prints consists of JSON objects, each on a line of its own.
 #[test]
@@ -129,7 +129,7 @@ fn lines_that_others_depend_on() {
     });
     a.wait_for("[INFO] agent: Force leaving node: c");
     a.wait_for("[INFO] serf: EventMemberLeave (forced): c 127.0.0.1");
-    let mut c = start("c", &[&address, "-join", &seed]);
+    let mut c = start("c", &[&address, "-join", &seed, NO_LEAVE]);
     c.wait_for("[DEBUG] serf: Refuting an older leave intent");
     c.signal("TERM");
     c.ended();

@@ -79,6 +79,8 @@ mod saved;
 mod seed_lists;
 mod srv;
 mod startup;
+#[cfg(unix)]
+mod stops;
 #[cfg(target_os = "linux")]
 mod strangers;
 mod support;

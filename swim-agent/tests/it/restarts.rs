@@ -4,7 +4,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use std::time::Instant;
 
-use crate::support::{Agent, Directory, PATIENCE, Running, at_once, reserved};
+use crate::support::{Agent, Directory, NO_LEAVE, PATIENCE, Running, at_once, reserved};
 
 const QUICK: [&str; 2] = ["-retry-interval=1s", "-heal-interval=1s"];
 
@@ -69,7 +69,7 @@ fn handlers_learn_of_joins_and_restarts() {
     let mut a = Agent::start("a", &[&handlers[0], &handlers[1], "-stall-tolerance=10m"]);
     let join = format!("-join={}", a.bind);
     let events = || std::fs::read_to_string(&seen).unwrap();
-    let mut b = start_at(reserved(), "b", &[&join]);
+    let mut b = start_at(reserved(), "b", &[&join, NO_LEAVE]);
     b.swim("tags", &["-set=ready=yes"]);
     a.members_until(|_| events().contains("b member-join") && events().contains("b member-update"));
     b.signal("TERM");

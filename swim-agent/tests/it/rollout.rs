@@ -8,7 +8,8 @@ fn a_member_that_dies_before_it_answers_fails_the_query() {
     // The handler's shell is a child of the agent.
     let dies = "-event-handler=query=sleep 1; kill -9 $PPID";
     let _b = Agent::start("b", &[&format!("-join={}", a.bind), dies]);
-    a.members_until(|members| members.matches("alive").count() == 2);
+    let _c = Agent::start("c", &[&format!("-join={}", a.bind), "-event-handler=query=echo done"]);
+    a.members_until(|members| members.matches("alive").count() == 3);
     // It has acknowledged the first query, and is named in the second.
     for filter in [&[][..], &["-node=b"]] {
         let said = a.swim("query", &[filter, &["-until-answered", "-timeout=5s", "deploy"]].concat());

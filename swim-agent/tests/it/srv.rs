@@ -382,6 +382,30 @@ fn the_systems_nameservers_are_asked() {
     }
 }
 
+/// The first nameserver has stopped, and a firewall without state admits replies only to the ephemeral ports.
+#[cfg(target_os = "linux")]
+#[test]
+#[ignore = "namespaces: needs a network namespace, the right to mount, iproute2 and nft"]
+fn a_stopped_nameserver_and_a_firewall_stop_no_join() {
+    let prepare = r#"printf 'nameserver 127.0.0.9\nnameserver 127.0.0.1\noptions timeout:30\n' >"$PLACE/conf"
+        mount --bind "$PLACE/conf" /etc/resolv.conf
+        nft 'add table ip t; add chain ip t in { type filter hook input priority 0; }
+            add rule ip t in udp sport 53 udp dport < 32768 drop'"#;
+    if in_a_network_of_its_own("a_stopped_nameserver_and_a_firewall_stop_no_join", prepare).is_none() {
+        return;
+    }
+    let a = Agent::start("a", &[]);
+    let (udp, tcp) = (UdpSocket::bind("127.0.0.1:53").unwrap(), TcpListener::bind("127.0.0.1:53").unwrap());
+    let _nameserver = Nameserver::serve(udp, tcp, Manner::Tells { members: vec![a.bind], addresses: true });
+    for (flags, joins) in [(&[][..], 1), (&["-dns-server=127.0.0.1"], 40)] {
+        let b = Agent::start(&format!("b{joins}"), flags);
+        for _ in 0..joins {
+            let joined = b.swim("join", &[NAME]);
+            assert_eq!(joined.code, Some(0), "{joined:?}");
+        }
+    }
+}
+
 /// The system's resolver, too, tells a host name that does not exist from a lookup that fails.
 #[cfg(target_os = "linux")]
 #[test]

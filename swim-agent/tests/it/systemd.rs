@@ -71,7 +71,7 @@ fn a_reload_does_not_make_it_ready() {
     agent.signal("HUP");
     agent.wait_for("==> Reloading configuration...");
     agent.signal("TERM");
-    assert_eq!(agent.ended(), Some(1), "{}", agent.output);
+    assert_eq!(agent.ended(), Some(0), "{}", agent.output);
     let mut datagram = [0; 100];
     let len = socket.recv(&mut datagram).unwrap();
     assert_eq!(datagram[..len].escape_ascii().to_string(), "STOPPING=1");

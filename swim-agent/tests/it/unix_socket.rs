@@ -52,7 +52,7 @@ fn the_file_goes_with_the_agent() {
     let (path, flag) = at(&directory);
     let mut agent = Agent::start("a", &[&flag]);
     agent.signal("TERM");
-    assert_eq!(agent.ended(), Some(1));
+    assert_eq!(agent.ended(), Some(0));
     assert!(!path.exists());
 
     let mut agent = Agent::start("a", &[&flag]);

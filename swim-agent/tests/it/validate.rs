@@ -95,7 +95,7 @@ fn it_warns_of_what_would_not_work_on_this_host() {
         ("-seeds-file=typo",            "typo"),
     ];
     for (flag, warning) in table {
-        let mut validate = command(&["validate", "-bind=127.0.0.1", flag]);
+        let mut validate = command(&["validate", "-bind=127.0.0.1", "-allow=0.0.0.0/0", "-allow=::/0", flag]);
         validate.current_dir(directory.path());
         let said = run(validate);
         assert!(said.code == Some(0) && said.stderr.contains(warning), "{flag}: {said:?}");

@@ -2,13 +2,14 @@
 
 use core::fmt::Debug;
 use core::time::Duration;
+use std::fs;
 use std::thread;
 use std::time::Instant;
 
 use serde_json::{Value, json};
 
 use crate::client::Client;
-use crate::support::{Agent, Directory, Finished, PATIENCE, UNHURRIED, command};
+use crate::support::{Agent, Directory, Finished, PATIENCE, UNHURRIED, command, swim};
 
 fn ok(found: &Finished) -> &str {
     assert_eq!((found.code, &*found.stderr), (Some(0), ""), "{found:?}");
@@ -31,7 +32,7 @@ fn handlers_and_clients_are_told() {
     a.members_until(|members| members.matches("alive").count() == 2);
     let mut client = Client::shaken(&b);
     assert_eq!(client.ask("stream", 1, &json!({ "Type": "value:cert" })), Ok(None));
-    let written = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
+    let written = |path: &str| fs::read_to_string(path).unwrap_or_default();
     ok(&a.swim("set", &["shards", "1-9"]));
     ok(&a.swim("set", &["cert", "one"]));
     until(|| written(&out), |found| found == "alpha cert  one\n");
@@ -86,7 +87,7 @@ fn raw_values_are_exact() {
     let (agent, files) = (Agent::start("alpha", &[]), Directory::new("raw"));
     let path = files.path().join("value");
     for value in [&b"line\n"[..], b"\xff\0binary", b"dG9rZW4", b""] {
-        std::fs::write(&path, value).unwrap();
+        fs::write(&path, value).unwrap();
         ok(&agent.swim("set", &["key", &format!("@{}", path.display())]));
         let got = command(&["get", "-raw", &format!("-rpc-addr={}", agent.rpc), "key"]).output().unwrap();
         assert_eq!((got.status.code(), &*got.stdout), (Some(0), value));
@@ -146,7 +147,7 @@ fn lifetimes_go_on_while_the_agent_is_stopped() {
     let mut agent = Agent::start("a", &["-values-file", &file, "-wire=serf"]);
     agent.wait_for(&format!("[WARN] agent: Value 'late' of {file} is not published"));
     assert_eq!(agent.swim("set", &["-delete", "late"]).code, Some(1));
-    assert!(std::fs::read_to_string(&file).unwrap().contains("late"));
+    assert!(fs::read_to_string(&file).unwrap().contains("late"));
 }
 
 #[test]
@@ -156,6 +157,92 @@ fn values_that_cannot_be_kept_are_refused() {
     let refused = agent.swim("set", &["key", "x"]);
     assert!(refused.stdout.contains("Failed to write values file gone/values: no such file"), "{refused:?}");
     assert_eq!(ok(&agent.swim("get", &[])), "");
+}
+
+const UNSTORED: &str = "the change is published, but will not survive a restart";
+
+#[test]
+fn values_are_stored_beside_the_snapshot_for_one_name() {
+    let files = Directory::new("default-values");
+    let snapshot = format!("-snapshot={}", files.path().join("snapshot").display());
+    ok(&Agent::start("a", &[&snapshot]).swim("set", &["maintenance", "disk"]));
+    for (name, has_value) in [("clone", false), ("a", true)] {
+        let said = Agent::start(name, &[&snapshot]).swim("get", &["maintenance"]);
+        assert_eq!(said.stdout.contains("disk"), has_value, "{name}: {said:?}");
+    }
+
+    let agent = Agent::start("a", &[&snapshot]);
+    let other = files.write("snapshot.values", "somebody's notes");
+    let said = agent.swim("set", &["maintenance", "over"]).stdout;
+    assert!(said.contains(UNSTORED) && said.contains("not overwritten"), "{said}");
+    assert_eq!(fs::read_to_string(other).unwrap(), "somebody's notes");
+}
+
+#[test]
+fn a_damaged_default_file_is_never_overwritten() {
+    let files = Directory::new("unusable-values");
+    let snapshot = format!("-snapshot={}", files.path().join("snapshot").display());
+    ok(&Agent::start("a", &[&snapshot]).swim("set", &["maintenance", "disk"]));
+    let intact = fs::read_to_string(files.path().join("snapshot.values")).unwrap();
+    let damaged = intact.replacen(',', "", 1);
+    let file = files.write("snapshot.values", &damaged);
+    let said = swim(&["validate", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0", &snapshot]);
+    assert!(said.code == Some(0) && said.stderr.contains("could not store values"), "{said:?}");
+
+    let agent = Agent::start("a", &[&snapshot]);
+    let said = agent.swim("set", &["maintenance", "over"]);
+    assert!(said.code == Some(1) && said.stdout.contains("Correct or remove the file, and restart"), "{said:?}");
+    assert!(agent.swim("get", &["maintenance"]).stdout.contains("over"));
+    assert_eq!(fs::read_to_string(file).unwrap(), damaged);
+    drop(agent);
+
+    files.write("snapshot.values", &intact);
+    assert!(Agent::start("a", &[&snapshot]).swim("get", &["maintenance"]).stdout.contains("disk"));
+}
+
+#[test]
+fn a_change_that_cannot_be_stored_is_published_and_fails() {
+    let files = Directory::new("unstored-values");
+    let snapshot = format!("-snapshot={}", files.path().join("snapshot").display());
+    ok(&Agent::start("a", &[&snapshot]).swim("set", &["shards", "1-9"]));
+
+    // This directory is in the way of the file's next version.
+    let obstacle = files.path().join("snapshot.values.new");
+    fs::create_dir(&obstacle).unwrap();
+    let agent = Agent::start("a", &[&snapshot]);
+    ok(&agent.swim("set", &["shards", "1-9"]));
+    for (name, arguments) in [("set", ["maintenance", "disk"]), ("tags", ["-set", "state=draining"])] {
+        let said = agent.swim(name, &arguments);
+        assert!(said.code == Some(1) && said.stdout.contains(UNSTORED), "{said:?}");
+    }
+    assert!(ok(&agent.swim("get", &["maintenance"])).contains("disk"));
+    assert!(ok(&agent.swim("members", &[])).contains("draining"));
+    assert!(fs::read_to_string(files.path().join("snapshot.values")).unwrap().contains("shards"));
+
+    fs::remove_dir(obstacle).unwrap();
+    ok(&agent.swim("set", &["maintenance", "disk"]));
+    drop(agent);
+    assert_eq!(ok(&Agent::start("a", &[&snapshot]).swim("get", &[])), "maintenance  4\nshards  3\n");
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+#[ignore = "namespaces: needs a mount namespace and iproute2"]
+fn a_short_value_is_stored_on_a_full_disk() {
+    let script = r#"
+mkdir disk
+mount -t tmpfs -o size=256k none disk
+$swim agent -node=c -bind=127.0.0.3 -rpc-addr="unix:$PWD/c" -snapshot=disk/snapshot >c.log 2>&1 &
+until [ -S c ]; do sleep 0.1; done
+export SERF_RPC_ADDR="unix:$PWD/c"
+$swim set shards 1-9 >/dev/null
+cat /dev/zero >disk/log 2>/dev/null || true
+$swim set maintenance disk >/dev/null
+$swim set cert "$(seq 2000)" 2>&1 | grep -o 'will not survive'
+grep -o 'cert\|maintenance\|shards' disk/snapshot.values
+"#;
+    let expected = ["met", "will not survive", "maintenance", "shards"];
+    assert_eq!(crate::faults::in_a_network_of_its_own(script), expected);
 }
 
 /// A value goes away with its member.

@@ -114,7 +114,8 @@ impl Tags {
     }
 
     /// Like [`check`](Self::check), for a member whose zone takes up a part of the metadata.
-    pub(crate) fn check_with(&self, protocol: u8, zone: Option<&str>) -> Result<(), TagsTooLarge> {
+    #[doc(hidden)]
+    pub fn check_with(&self, protocol: u8, zone: Option<&str>) -> Result<(), TagsTooLarge> {
         let mut taken = Vec::new();
         zone::write(zone, &mut taken);
         let len = self.encode(protocol).len();

@@ -109,6 +109,8 @@ struct Host {
     members: Vec<table::Memory>,
     /// Whether the application has received all events so far, so that it should know what the node knows.
     told_all: bool,
+    /// The members whose failure an earlier process has told, according to its snapshot.
+    failed_before: Vec<u32>,
     is_isolated: bool,
     events: messages::Told,
 }

@@ -13,7 +13,7 @@ use swim_tokio::{Options, Tls};
 
 use crate::metrics::{ask, value};
 use crate::moving::on_two_hosts;
-use crate::support::{Agent, Directory, Finished, swim};
+use crate::support::{Agent, Directory, Finished, NO_LEAVE, swim};
 
 /// Runs `swim tls` for the CA in `directory`.
 fn tls(directory: &Path, arguments: &[&str]) -> Finished {
@@ -178,7 +178,7 @@ fn a_crash_is_seen_through_tls_and_a_stop_is_not_taken_for_one() {
     let ca = authority(&names);
     let mut agents = vec![agent("a", &flags(ca.path(), "a"), &[patient])];
     let join = format!("-join={}", agents[0].bind);
-    agents.extend(names[1..].iter().map(|name| agent(name, &flags(ca.path(), name), &[patient, &join])));
+    agents.extend(names[1..].iter().map(|name| agent(name, &flags(ca.path(), name), &[patient, &join, NO_LEAVE])));
     all_alive(&agents);
     for agent in &agents {
         agent.members_until(|_| metric(agent, "swim_tunnels") >= 4.0);

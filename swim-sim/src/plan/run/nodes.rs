@@ -26,6 +26,7 @@ impl Stage<'_> {
         (name.last, name.address) = (Some(host), address);
         self.checks.borrow_mut().started(host, number);
         if !memory.is_empty() {
+            self.checks.borrow_mut().restores(host, memory);
             self.world.restore(host, memory);
         }
         // The new process may also join through a process of the same name. If the new process is an impostor, the

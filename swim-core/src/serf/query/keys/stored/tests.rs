@@ -193,8 +193,8 @@ fn changes_wait_no_longer_than_who_asked() {
 #[test]
 fn our_own_change_waits_as_well() {
     let mut member = Member::new();
-    for (id, operation) in [(1, KeyOperation::Install), (2, KeyOperation::Use)] {
-        let command = KeyCommand { operation, key: KeyBytes(vec![2; 32].into()) };
+    for id in [1, 2] {
+        let command = KeyCommand { operation: KeyOperation::Install, key: KeyBytes(vec![2; 32].into()) };
         let scene = &mut member.scene;
         scene.serf.key_command(&mut scene.parts.cx(), &mut scene.swim, CommandId(id), command).unwrap();
         member.run();

@@ -1,0 +1,149 @@
+//! Tests what a member with a snapshot knows about the others after a restart: `docs/concepts.md`.
+#![allow(clippy::unwrap_used, reason = "a test may fail")]
+
+use futures_lite::future::poll_once;
+use swim_driver::{Cluster, Event, Events, MemberEvent};
+use swim_sim::{Simulated, secs};
+
+use crate::durable::{Scene, story};
+
+/// Starts `a` to `d`, each with a tag that holds its name.
+async fn four(scene: &Scene<'_>) -> Vec<Cluster<Simulated>> {
+    let mut members = Vec::new();
+    for name in ["a", "b", "c", "d"] {
+        let mut options = scene.options(name, &["a"]);
+        options.config.tags = [("id", name)].into_iter().collect();
+        members.push(Cluster::start_on(scene.sim.runtime(name), options).await.unwrap());
+    }
+    scene.sim.sleep(secs(10)).await;
+    members
+}
+
+/// The members other than `b`, as in `a=alive`. Checks their tags.
+fn listed(cluster: &Cluster<Simulated>) -> String {
+    let others = cluster.members().into_iter().filter(|member| member.name != *"b");
+    let mut words = Vec::from_iter(others.map(|member| {
+        assert_eq!(member.tag("id").unwrap(), member.name.to_string());
+        format!("{}={}", member.name, member.status.as_str())
+    }));
+    words.sort();
+    words.join(" ")
+}
+
+/// The failures and leaves that have been reported since the last call.
+async fn departures(events: &mut Events) -> Vec<String> {
+    let mut found = Vec::new();
+    while let Some(Some(event)) = poll_once(events.next()).await {
+        if let Event::Member { kind: MemberEvent::Failed | MemberEvent::Leave, member } = event {
+            found.push(format!("{}={}", member.name, member.status.as_str()));
+        }
+    }
+    found.sort();
+    found
+}
+
+#[test]
+fn a_signal_keeps_the_members_and_a_leave_forgets_them() {
+    story(async |scene| {
+        let all = four(scene).await;
+        all[1].run_until(async {}).await.unwrap();
+        assert_eq!(all[0].member(b"b").unwrap().status.as_str(), "left");
+        let b = scene.start("b", &[]).await;
+        assert_eq!(listed(&b), "a=alive c=alive d=alive");
+
+        b.leave().await.unwrap();
+        b.run_until(async {}).await.unwrap();
+        assert_eq!(listed(&scene.start("b", &[]).await), "");
+    });
+}
+
+#[test]
+fn a_failed_member_is_listed_again_until_its_time_is_over() {
+    story(async |scene| {
+        let all = four(scene).await;
+        scene.kill("d");
+        scene.sim.sleep(secs(400)).await;
+        all[1].run_until(async {}).await.unwrap();
+
+        let mut options = scene.options("b", &[]);
+        options.config.serf.reconnect_timeout = secs(600);
+        let b = Cluster::start_on(scene.sim.runtime("b"), options).await.unwrap();
+        assert_eq!(listed(&b), "d=failed");
+        let mut events = b.events();
+        scene.sim.sleep(secs(150)).await;
+        assert_eq!(listed(&b), "a=alive c=alive d=failed");
+        assert_eq!(departures(&mut events).await, [""; 0], "the last process has reported it");
+        scene.sim.sleep(secs(100)).await;
+        assert_eq!(listed(&b), "a=alive c=alive");
+    });
+}
+
+#[test]
+fn members_that_have_gone_meanwhile_are_reported_once() {
+    story(async |scene| {
+        let all = four(scene).await;
+        all[1].run_until(async {}).await.unwrap();
+        all[2].run_until(async {}).await.unwrap();
+        scene.kill("d");
+        scene.sim.sleep(secs(600)).await;
+
+        for (expected, list) in [(&["c=left", "d=failed"][..], "a=alive c=left d=failed"), (&[], "a=alive d=failed")] {
+            let b = scene.launch("b", &[]).await;
+            let mut events = b.events();
+            scene.sim.sleep(secs(20)).await;
+            assert_eq!(departures(&mut events).await, expected);
+            assert_eq!(listed(&b), list);
+            b.run_until(async {}).await.unwrap();
+        }
+    });
+}
+
+#[test]
+fn a_member_that_is_alone_reports_nobody_and_finds_the_others_later() {
+    story(async |scene| {
+        let all = four(scene).await;
+        all[1].run_until(async {}).await.unwrap();
+        scene.sim.partition(&[&["b"]]);
+        let b = scene.launch("b", &[]).await;
+        let mut events = b.events();
+        scene.sim.sleep(secs(60)).await;
+        assert_eq!(departures(&mut events).await, [""; 0]);
+        b.run_until(async {}).await.unwrap();
+
+        scene.sim.heal();
+        assert_eq!(listed(&scene.start("b", &[]).await), "a=alive c=alive d=alive");
+    });
+}
+
+#[test]
+fn a_copy_of_a_snapshot_lists_and_reports_no_absent_member() {
+    story(async |scene| {
+        let _all = four(scene).await;
+        scene.kill("d");
+        scene.sim.sleep(secs(30)).await;
+        scene.copy("b", "e");
+        scene.kill("c");
+        scene.sim.sleep(secs(600)).await;
+        let e = scene.launch("e", &["a"]).await;
+        scene.sim.sleep(secs(20)).await;
+        assert!(e.member(b"a").is_some() && e.member(b"c").is_none() && e.member(b"d").is_none());
+    });
+}
+
+#[test]
+fn a_member_that_moves_to_another_cluster_forgets_the_failed_members() {
+    story(async |scene| {
+        let (_a, b) = (scene.start("a", &[]).await, scene.start("b", &["a"]).await);
+        let _d = scene.start("d", &["a"]).await;
+        scene.kill("d");
+        scene.sim.sleep(secs(30)).await;
+        b.run_until(async {}).await.unwrap();
+        scene.kill("a");
+
+        let (_e, _c) = (scene.start("e", &[]).await, scene.start("c", &["e"]).await);
+        let b = scene.launch("b", &["e"]).await;
+        scene.sim.sleep(secs(120)).await;
+        let names = Vec::from_iter(b.members().into_iter().map(|member| member.name.to_string()));
+        assert!(names.len() == 3 && names.iter().all(|name| "bce".contains(name)), "{names:?}");
+    });
+}
