@@ -1,6 +1,8 @@
 //! Tests what a member with a snapshot knows about the others after a restart: `docs/concepts.md`.
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
+use std::fs;
+
 use futures_lite::future::poll_once;
 use swim_driver::{Cluster, Event, Events, MemberEvent};
 use swim_sim::{Simulated, secs};
@@ -145,5 +147,51 @@ fn a_member_that_moves_to_another_cluster_forgets_the_failed_members() {
         scene.sim.sleep(secs(120)).await;
         let names = Vec::from_iter(b.members().into_iter().map(|member| member.name.to_string()));
         assert!(names.len() == 3 && names.iter().all(|name| "bce".contains(name)), "{names:?}");
+    });
+}
+
+#[test]
+fn members_that_start_late_have_15_seconds_from_the_first_contact() {
+    story(async |scene| {
+        let all = four(scene).await;
+        all[1].run_until(async {}).await.unwrap();
+        ["a", "c", "d"].into_iter().for_each(|name| scene.kill(name));
+        let b = scene.launch("b", &[]).await;
+        let mut events = b.events();
+        let mut others = Vec::new();
+        for (name, delay) in [("a", 13), ("c", 5), ("d", 5)] {
+            scene.sim.sleep(secs(delay)).await;
+            others.push(scene.launch(name, &[]).await);
+        }
+        scene.sim.sleep(secs(30)).await;
+        assert_eq!(departures(&mut events).await, [""; 0]);
+    });
+}
+
+#[test]
+fn a_forced_leave_makes_the_last_member_forget_another_for_good() {
+    story(async |scene| {
+        let (_a, b) = (scene.start("a", &[]).await, scene.start("b", &["a"]).await);
+        b.run_until(async {}).await.unwrap();
+        scene.kill("a");
+        let b = scene.start("b", &[]).await;
+        assert!(b.standing().misses_members);
+        b.force_leave(b"a", false).await.unwrap();
+        scene.sim.sleep(secs(15)).await;
+        b.run_until(async {}).await.unwrap();
+        assert!(!scene.start("b", &[]).await.standing().misses_members);
+    });
+}
+
+#[test]
+fn a_member_that_only_an_earlier_release_has_recorded_is_not_reported_as_failed() {
+    story(async |scene| {
+        let (_a, b) = (scene.start("a", &[]).await, scene.start("b", &["a"]).await);
+        b.run_until(async {}).await.unwrap();
+        let snapshot = scene.options("b", &[]).snapshot.unwrap();
+        fs::write(&snapshot, fs::read_to_string(&snapshot).unwrap() + "alive: retired 10.9.9.9:7946\n").unwrap();
+        let b = scene.launch("b", &[]).await;
+        scene.sim.sleep(secs(40)).await;
+        assert_eq!(b.members().len(), 2);
     });
 }
