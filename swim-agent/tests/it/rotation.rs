@@ -1,9 +1,13 @@
 //! Changes the keys and the label of running agents, as docs/security.md says.
 
+use std::io::{self, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;
+use std::sync::{Arc, Mutex};
+use std::thread;
 
-use crate::support::{Agent, Directory, TOKEN, UNHURRIED, run};
+use crate::support::{Agent, Directory, TOKEN, UNHURRIED, run, swim};
 
 const OLD: &str = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
 const NEW: &str = "ZmVkY2JhOTg3NjU0MzIxMGZlZGNiYTk4NzY1NDMyMTA=";
@@ -57,6 +61,63 @@ fn a_rotation_that_has_failed_can_be_run_again() {
     let said = a.swim("keys", &["-rotate"]);
     let [key] = &stored()[..] else { panic!("{said:?}") };
     assert!(said.code == Some(0) && ![OLD, NEW].contains(&key.as_str()) && !said.stdout.contains(key), "{said:?}");
+}
+
+#[test]
+fn rotations_that_cannot_be_stored_leave_no_key() {
+    let directory = Directory::new("unwritable");
+    let keyring = directory.write("keys", &format!("[\"{OLD}\"]"));
+    let obstacle = directory.path().join("keys.new");
+    std::fs::create_dir_all(obstacle.join("in-the-way")).unwrap();
+    let a = Agent::start("a", &[TOKEN, UNHURRIED, "-keyring-file", &keyring]);
+    for _ in 0..2 {
+        assert!(a.swim("keys", &["-rotate"]).stdout.contains("Failed to write keyring file"));
+    }
+    assert_eq!(a.swim("keys", &["-list"]).stdout.matches("[1/1]").count(), 1);
+    std::fs::remove_dir_all(obstacle).unwrap();
+    assert_eq!(a.swim("keys", &["-rotate"]).code, Some(0));
+}
+
+/// Forwards RPC to `agent`. Calls `interfere` before the first listing of the keys that follows the request `after`.
+fn proxy(agent: &str, after: &'static str, interfere: impl FnOnce() + Send + 'static) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (address, agent) = (listener.local_addr().unwrap(), agent.to_owned());
+    let state = Arc::new(Mutex::new((false, Some(interfere))));
+    thread::spawn(move || {
+        for mut client in listener.incoming().flatten() {
+            let (mut server, state) = (TcpStream::connect(&agent).unwrap(), Arc::clone(&state));
+            let (mut replies, mut back) = (server.try_clone().unwrap(), client.try_clone().unwrap());
+            thread::spawn(move || io::copy(&mut replies, &mut back));
+            thread::spawn(move || {
+                let mut request = [0; 1024];
+                while let Ok(len @ 1..) = client.read(&mut request) {
+                    let (is_due, interfere) = &mut *state.lock().unwrap();
+                    let text = String::from_utf8_lossy(&request[..len]);
+                    *is_due |= text.contains(after);
+                    if let Some(interfere) = interfere.take_if(|_| *is_due && text.contains("list-keys")) {
+                        interfere();
+                    }
+                    server.write_all(&request[..len]).unwrap();
+                }
+            });
+        }
+    });
+    format!("-rpc-addr={address}")
+}
+
+#[test]
+fn a_rotation_removes_nothing_while_somebody_else_changes_the_keys() {
+    for (earlier, after, step) in [(&[OLD][..], "install-key", "-install"), (&[OLD, NEW], "use-key", "-use")] {
+        let directory = Directory::new("two-rotations");
+        let keyring = directory.write("keys", &serde_json::to_string(earlier).unwrap());
+        let a = Agent::start("a", &[TOKEN, UNHURRIED, "-keyring-file", &keyring]);
+        let direct = format!("-rpc-addr={}", a.rpc);
+        let rpc = proxy(&a.rpc, after, move || _ = swim(&["keys", "-rpc-auth=token", &direct, step, NEW]));
+        let said = swim(&["keys", "-rpc-auth=token", &rpc, "-rotate"]);
+        assert!(said.code == Some(1) && said.stdout.contains("Somebody else is changing"), "{said:?}");
+        let stored = std::fs::read_to_string(&keyring).unwrap();
+        assert!(stored.contains(OLD) && stored.contains(NEW), "{stored}");
+    }
 }
 
 #[test]

@@ -91,6 +91,14 @@ fn an_agent_that_has_not_joined_does_not_speak_for_all() {
     assert_eq!(fs::read_to_string(&keyring).unwrap(), format!("[{old:?}]"));
     assert_eq!(agent.swim("keys", &["-force", "-install", &new]).code, Some(0));
     assert_eq!(agent.serf("keys", &["-rpc-auth=token", "-use", &new]).code, Some(0));
+    assert_eq!(
+        agent
+            .serf("query", &["-rpc-auth=token", "-until-answered", "-timeout=2s", "restart"])
+            .stdout
+            .matches("done")
+            .count(),
+        1
+    );
     assert_eq!(agent.swim("keys", &["-force", "-rotate"]).code, Some(0));
 }
 
