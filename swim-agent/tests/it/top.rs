@@ -16,6 +16,26 @@ fn elsewhere_it_says_what_to_use_instead() {
     assert!(found.stdout.contains("`members -watch`"), "{found:?}");
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn another_user_sees_the_members() {
+    use std::os::fd::AsRawFd as _;
+    use std::os::unix::process::CommandExt as _;
+
+    if !rustix::process::geteuid().is_root() {
+        return;
+    }
+    let a = Agent::start("alpha", &[]);
+    // The other user may be unable to reach the program by its path.
+    let program = std::fs::File::open(env!("CARGO_BIN_EXE_swim")).unwrap();
+    let mut command = std::process::Command::new(format!("/proc/self/fd/{}", program.as_raw_fd()));
+    command.args(["top", "-rpc-addr", &a.rpc]).uid(65_534).current_dir("/");
+    let top = OnTerminal::start(command, 120, 36);
+    top.wait_for("alpha");
+    let _b = Agent::start("bravo", &[&format!("-join={}", a.bind)]);
+    top.wait_for("member-join");
+}
+
 #[test]
 fn without_an_agent_it_fails_like_any_command() {
     let ended = OnTerminal::start(command(&["top", "-rpc-addr=127.0.0.1:1"]), 80, 24).ended();
