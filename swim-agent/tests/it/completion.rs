@@ -1,5 +1,5 @@
-//! Runs the completion scripts in their shells. If a shell is not installed, its test is skipped, or fails if `CI` is
-//! set, because `.ci/run` sets `CI` and installs the shells.
+//! Runs the completion scripts in their shells. If a shell is not installed, its test is skipped, or fails in the gate,
+//! which installs the shells.
 #![cfg(unix)]
 
 use std::process::Command;
@@ -36,7 +36,7 @@ impl Shell {
     /// Returns `None` if the shell is not installed.
     fn new(name: &str) -> Option<Self> {
         if Command::new(name).arg("--version").output().is_err() {
-            assert!(std::env::var_os("CI").is_none(), "the gate needs {name}");
+            assert!(std::env::var_os("SWIM_GATE").is_none(), "the gate needs {name}");
             eprintln!("not tested: there is no {name}");
             return None;
         }
