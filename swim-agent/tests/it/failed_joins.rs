@@ -58,8 +58,11 @@ fn an_agent_on_loopback_is_not_ready_with_other_hosts() {
     on_two_hosts(
         r#"
 agent 1 -bind=10.0.1.1
-agent 2 -bind=127.0.1.1 -retry-join=10.0.1.1
-until $swim ready -rpc-addr="unix:$PWD/m2" 2>&1 | grep 'advertises a loopback address'; do sleep 0.1; done"#,
+for seeds in 10.0.1.1 '127.0.1.1 -retry-join=10.0.1.1:1'; do
+    agent 2 -bind=127.0.1.1 -retry-join=$seeds
+    until $swim ready -rpc-addr="unix:$PWD/m2" 2>&1 | grep 'advertises a loopback address'; do sleep 0.1; done
+    kill $! && wait $!
+done"#,
     );
 }
 
