@@ -26,6 +26,7 @@ fi
 
 if [ -d /run/systemd/system ] && systemctl is-active --quiet swim.service; then
     echo 'The swim agent was not restarted. Run this on one member after the other: systemctl restart swim'
+    echo 'First check that this version accepts its settings: runuser -u swim -- swim validate /etc/swim'
 elif $had_settings; then
     cat <<'END'
 The swim agent was not started, and /etc/swim is unchanged. /usr/share/swim/swim.json has the recommended settings.
