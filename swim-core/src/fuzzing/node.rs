@@ -105,7 +105,7 @@ use crate::wire::tunnel::Record;
 /// | 14     | 12      |                        | The cluster changes to the native wire format.                       |
 /// | 14     | 13      | name, about, ages      | It asks that member for its journal. Each byte of `ages` is one.     |
 /// | 14     | 14      | name, size(u8)         | The node takes part in this election, and stores its tokens.         |
-/// | 14     | 15      | name                   | The sync of its token ends, and the node resigns from it.            |
+/// | 14     | 15      | name                   | The sync of its token ends. The node resigns, and plans to return.   |
 /// | 15     | 0       | name, payload          | The application sends a user event.                                  |
 /// | 15     | 1       | name, payload, how(u8) | The application sends a query. Bit 0 of `how` asks for acks, and     |
 /// |        |         |                        | bits 1 and 2 are the relay factor. If bit 3 is set, another string   |
