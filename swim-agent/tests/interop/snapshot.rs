@@ -55,7 +55,7 @@ fn serf_reads_what_swim_wrote() {
 fn after_a_leave(writer: Kind, rejoin: bool) {
     let args: &[&str] = if rejoin { &["-rejoin"] } else { &[] };
     let [stays, mut moves] = written(writer, args);
-    moves.signal("INT");
+    moves.ask(writer, "leave", &[]);
     moves.wait_exit(secs(20));
     wait_status(&stays, "moves", "left", secs(20));
     let text = moves.file(PATH);
