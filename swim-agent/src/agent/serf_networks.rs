@@ -4,16 +4,15 @@ use swim_tokio::Options;
 use swim_tokio::swim_core::Network;
 use tracing::warn;
 
-/// Without a key or TLS, allows the private networks and the one in `-advertise`, or all networks if the settings name a
-/// public address.
+/// Without a key or TLS, allows the private networks, or all if the settings name a public address or network.
 pub(super) fn allow(options: &mut Options) {
     if options.is_protected() {
         return;
     }
     let networks = |list: &[&str]| Vec::from_iter(list.iter().filter_map(|text| text.parse::<Network>().ok()));
     let mut allowed = networks(&PRIVATE);
-    allowed.extend(options.advertise_host.as_ref().and_then(|text| text.parse::<Network>().ok()));
-    let ip = options.advertise.unwrap_or(options.bind).ip();
+    let network = options.advertise_host.as_ref().and_then(|text| text.split_once('/')?.0.parse().ok());
+    let ip = network.unwrap_or(options.advertise.unwrap_or(options.bind).ip());
     if !ip.is_unspecified() && !allowed.iter().any(|network| network.contains(ip)) {
         warn!(target: "agent", "This agent has the public address {ip} and no key, so every host that reaches it can \
             control the cluster. List the members' networks in allowed_networks, or give all members a key");
@@ -42,11 +41,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_advertised_network_is_allowed() {
+    fn a_public_network_counts_like_a_public_address() {
         let mut options = Options::lan("a", "0.0.0.0:1".parse().unwrap());
         options.advertise_host = Some("203.0.113.0/24".to_owned());
         allow(&mut options);
-        assert!(options.config.swim.allowed_networks.unwrap().contains(&"203.0.113.0/24".parse().unwrap()));
+        assert!(options.config.swim.allowed_networks.unwrap().contains(&"0.0.0.0/0".parse().unwrap()));
     }
 
     #[test]

@@ -88,6 +88,7 @@ fn an_agent_that_has_not_joined_does_not_speak_for_all() {
         let said = agent.swim(name, arguments);
         assert!(said.code == Some(1) && said.stdout.contains("might not reach all members"), "{said:?}");
     }
+    assert_eq!(agent.serf("keys", &["-rpc-auth=token", "-rotate"]).code, Some(1));
     assert_eq!(fs::read_to_string(&keyring).unwrap(), format!("[{old:?}]"));
     assert_eq!(agent.swim("keys", &["-force", "-install", &new]).code, Some(0));
     assert_eq!(agent.serf("keys", &["-rpc-auth=token", "-use", &new]).code, Some(0));
