@@ -131,7 +131,7 @@ def narrow_link(scene: Scene) -> None:
 
 @raises("PacketsRejected")
 def wrong_key(scene: Scene) -> None:
-    scene.cluster(4, new_key(), "-stall-tolerance=10s")
+    scene.cluster(4, new_key(), "-stall-tolerance=10s", leave_on_terminate=False)
     scene.agents[4].terminate()
     scene.agents[4].wait()
     scene.start(4, new_key())
