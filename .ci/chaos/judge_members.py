@@ -54,8 +54,9 @@ class MemberJudge:
         if killed and delay > CRASH_SECONDS:
             self.findings.add("quick-crash", start, text, circumstance=self.history.security)
         if delay > SILENCE_SECONDS:
-            recent = [it for it in self.history.faults if host in it.hosts and start - 150 < it.end < start]
-            flaps = sum(it.kind in (*SILENCING, "partition") for it in recent)
+            recent = [it for it in self.history.faults if start - 150 < it.end < start]
+            # A partition names one side, but each side declares the other one failed.
+            flaps = sum(it.kind == "partition" or (it.kind in SILENCING and host in it.hosts) for it in recent)
             self.findings.add("true-list", start, text, "came back twice" if flaps > 1 else "")
 
         informed = [it for it in observers if known[it] < back]
