@@ -382,7 +382,7 @@ fn the_systems_nameservers_are_asked() {
     }
 }
 
-/// The first nameserver has stopped, and a firewall without state admits replies only to the ephemeral ports.
+/// The first nameserver has stopped, and a firewall without state admits only datagrams to the ephemeral ports.
 #[cfg(target_os = "linux")]
 #[test]
 #[ignore = "namespaces: needs a network namespace, the right to mount, iproute2 and nft"]
@@ -390,7 +390,7 @@ fn a_stopped_nameserver_and_a_firewall_stop_no_join() {
     let prepare = r#"printf 'nameserver 127.0.0.9\nnameserver 127.0.0.1\noptions timeout:30\n' >"$PLACE/conf"
         mount --bind "$PLACE/conf" /etc/resolv.conf
         nft 'add table ip t; add chain ip t in { type filter hook input priority 0; }
-            add rule ip t in udp sport 53 udp dport < 32768 drop'"#;
+            add rule ip t in udp sport 53 udp dport < 32768 drop; add rule ip t in tcp dport 53 reject'"#;
     if in_a_network_of_its_own("a_stopped_nameserver_and_a_firewall_stop_no_join", prepare).is_none() {
         return;
     }
