@@ -219,10 +219,10 @@ def story(first: Agent, second: Agent, windows: WindowsAgent) -> None:
         windows.boot(*flags, f"-join={first.bind}")
         seen("alive")
 
-    print("shuts down when its console is closed")
-    assert windows.end(CLOSE) == 1
+    print("leaves when its console is closed")
+    assert windows.end(CLOSE) == 0
     assert "Caught signal: terminated" in windows.read("log") and "shutdown complete" in windows.read("log")
-    seen("failed")
+    seen("left")
 
     print("leaves when it is told to")
     windows.boot(*flags, f"-join={first.bind}")
