@@ -4,15 +4,24 @@ use swim_tokio::Options;
 use swim_tokio::swim_core::Network;
 use tracing::warn;
 
-/// Without a key or TLS, allows the private networks, or all if the settings name a public address or network.
+/// Without a key or TLS, allows the private networks and one in `-advertise`, or all if a public address is named.
 pub(super) fn allow(options: &mut Options) {
     if options.is_protected() {
         return;
     }
     let networks = |list: &[&str]| Vec::from_iter(list.iter().filter_map(|text| text.parse::<Network>().ok()));
     let mut allowed = networks(&PRIVATE);
-    let network = options.advertise_host.as_ref().and_then(|text| text.split_once('/')?.0.parse().ok());
-    let ip = network.unwrap_or(options.advertise.unwrap_or(options.bind).ip());
+    if let Some(text) = &options.advertise_host
+        && let Ok(network) = text.parse::<Network>()
+    {
+        let base = text.split('/').next().and_then(|base| base.parse().ok());
+        if !base.is_some_and(|base| allowed.iter().any(|private| private.contains(base))) {
+            warn!(target: "agent", "This agent has no key, so every host in the public network {text} can control \
+                the cluster. List the members' networks in allowed_networks, or give all members a key");
+            allowed.push(network);
+        }
+    }
+    let ip = options.advertise.unwrap_or(options.bind).ip();
     if !ip.is_unspecified() && !allowed.iter().any(|network| network.contains(ip)) {
         warn!(target: "agent", "This agent has the public address {ip} and no key, so every host that reaches it can \
             control the cluster. List the members' networks in allowed_networks, or give all members a key");
@@ -41,11 +50,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_public_network_counts_like_a_public_address() {
-        let mut options = Options::lan("a", "0.0.0.0:1".parse().unwrap());
-        options.advertise_host = Some("203.0.113.0/24".to_owned());
-        allow(&mut options);
-        assert!(options.config.swim.allowed_networks.unwrap().contains(&"0.0.0.0/0".parse().unwrap()));
+    fn an_advertised_public_network_is_allowed() {
+        for (network, is_open) in [("203.0.113.0/24", false), ("0.0.0.0/0", true)] {
+            let mut options = Options::lan("a", "0.0.0.0:1".parse().unwrap());
+            options.advertise_host = Some(network.to_owned());
+            allow(&mut options);
+            let allowed = options.config.swim.allowed_networks.unwrap();
+            let has = |ip: &str| allowed.iter().any(|network| network.contains(ip.parse().unwrap()));
+            assert_eq!([has("203.0.113.7"), has("198.51.100.2")], [true, is_open], "{network}");
+        }
     }
 
     #[test]
