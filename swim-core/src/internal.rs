@@ -3,7 +3,7 @@
 pub use crate::ids::sequence_number::SequenceNumber;
 pub use crate::node::standing::{Electorate, Standing, Voter};
 pub use crate::rate::Backoff;
-pub use crate::serf::event::queue_limit;
+pub use crate::serf::event::{origin, queue_limit};
 pub use crate::serf::expression::Expression;
 pub use crate::wire::envelope::{Each, Envelope, Packet, PartError};
 pub use crate::wire::frames::{FrameReader, Side, frame_with_nonce};
