@@ -1,8 +1,11 @@
 //! The parts of the fuzz targets that need this crate's private items. `swim_agent::fuzzing` lists the targets, and
 //! runs them in its tests.
 
+mod inbox;
+
 use swim_core::{Instant, Node};
 
+pub use self::inbox::inbox;
 use crate::Options;
 use crate::files::snapshot::read::Contents;
 use crate::files::snapshot::recognition::is_snapshot;

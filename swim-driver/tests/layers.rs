@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 
 /// From the bottom up.
-const LAYERS: [&str; 8] = ["sync", "runtime", "files", "net", "options", "state", "tasks", "handle"];
-const OTHERS: [&str; 5] = ["conformance", "explain", "fuzzing.rs", "lib.rs", "testing.rs"];
+const LAYERS: [&str; 9] = ["sync", "runtime", "inbox", "files", "net", "options", "state", "tasks", "handle"];
+const OTHERS: [&str; 6] = ["conformance", "explain", "fuzzing", "fuzzing.rs", "lib.rs", "testing.rs"];
 
 #[test]
 fn imports_point_downward() {

@@ -22,7 +22,7 @@ impl Responder {
     /// rest of the time is for the way back.
     pub(super) fn send(&self, cluster: &Cluster, event: &AgentEvent, mut printed: Printed) {
         let AgentEvent::Query { id, name, received, deadline, .. } = event else { return };
-        let patience = patience(received.elapsed(), *deadline - cluster.now());
+        let patience = patience(cluster.now() - *received, *deadline - cluster.now());
         let (id, name, cluster) = (*id, name.clone(), cluster.clone());
         let mut is_exiting = self.0.subscribe();
         tokio::spawn(async move {

@@ -4,7 +4,6 @@
 //! `replace.rs` writes the small files, such as that of `keyring.rs`. `snapshot.rs` and `trace.rs` append to theirs.
 //! `whole_file.rs` reads a file with a size limit.
 
-pub mod backlog;
 mod claim;
 pub mod journal;
 pub mod keyring;

@@ -4,11 +4,13 @@ use core::fmt;
 use std::sync::{Arc, Mutex};
 
 use swim_core::internal::lists::{Change, List};
-use swim_core::{Event, MemberInfo, Status};
+use swim_core::{Event, Instant, LamportTime, MemberInfo, Status};
 
 use crate::handle::watch::{Signals, Watch, Watched};
+use crate::inbox::{Facts, Stage};
 use crate::runtime::Runtime;
-use crate::state::events::{Consumers, Events};
+use crate::state::events::Events;
+use crate::state::inbox::SharedInbox;
 use crate::state::member_version::Changes;
 use crate::sync::latch::Latch;
 use crate::sync::lock::lock;
@@ -18,15 +20,15 @@ pub struct Feed<R> {
     runtime: R,
     list: Mutex<List>,
     changes: Changes,
-    consumers: Consumers,
+    inbox: Arc<SharedInbox>,
     ended: Latch,
 }
 
 impl<R: Runtime> Feed<R> {
     /// A feed with no members yet.
     pub fn new(runtime: R) -> Self {
-        let (list, changes, consumers, ended) = Default::default();
-        Self { runtime, list, changes, consumers, ended }
+        let (list, changes, ended) = Default::default();
+        Self { runtime, list, changes, inbox: SharedInbox::alone(), ended }
     }
 
     /// As [`Cluster::watch`](crate::Cluster::watch).
@@ -36,11 +38,7 @@ impl<R: Runtime> Feed<R> {
 
     /// As [`Cluster::events`](crate::Cluster::events).
     pub fn events(&self) -> Events {
-        let events = self.consumers.add();
-        if self.ended.is_raised() {
-            self.consumers.close(true);
-        }
-        events
+        Events(self.inbox.subscribe(Instant::ZERO, |inbox| inbox.subscribe_reader(false)))
     }
 
     /// Changes the list of the watches.
@@ -56,13 +54,16 @@ impl<R: Runtime> Feed<R> {
             self.changes.note_health(0, true);
         }
         let members = lock(&self.list).len();
-        self.consumers.publish(&mut vec![(event, None)], members);
+        self.inbox.with(|inbox| {
+            inbox.learn(Facts { members, joined: LamportTime(0), is_leaving: false });
+            inbox.publish(event, None);
+        });
     }
 
     /// Ends the watches and the events, as when a member stops.
     pub fn end(&self) {
         self.ended.raise();
-        self.consumers.close(true);
+        self.inbox.with(|inbox| inbox.stop(Stage::Ended));
     }
 }
 

@@ -8,13 +8,13 @@ use super::*;
 
 const SERFS: Policy = Policy { at_once: 1, limit: None, queue_max: usize::MAX, skip_busy: false };
 
-fn event(n: u64) -> Arc<AgentEvent> {
+fn event(n: u64) -> [Event; 1] {
     with_payload(n, 0)
 }
 
-fn with_payload(n: u64, len: usize) -> Arc<AgentEvent> {
+fn with_payload(n: u64, len: usize) -> [Event; 1] {
     let payload = (len > 0).then(|| vec![b'x'; len].into());
-    Arc::new(AgentEvent::User { ltime: LamportTime(n), name: (*b"e").into(), payload, coalesce: false, origin: None })
+    [Event::User { ltime: LamportTime(n), name: (*b"e").into(), payload, coalesce: false }]
 }
 
 fn member(name: &str) -> MemberInfo {
@@ -27,18 +27,21 @@ fn member(name: &str) -> MemberInfo {
 }
 
 impl Queue {
-    fn add(&mut self, event: &Arc<AgentEvent>) {
-        match &**event {
-            AgentEvent::Members { kind, members } => self.add_changes(*kind, members),
-            AgentEvent::User { .. } | AgentEvent::Query { .. } => self.add_event(event),
-            AgentEvent::Restart(_) | AgentEvent::Missed { .. } => self.add_event(event),
-            AgentEvent::Value { member, key, .. } => self.add_value(member, key),
+    /// Publishes the events, and passes on the changes among them, as `Handlers` does.
+    fn add(&mut self, events: &[Event]) {
+        for event in events {
+            let changes = self.inbox.stream(Instant::ZERO, Box::new(crate::events::Wanted(|_| true)), None);
+            self.inbox.publish(event.clone(), None);
+            if let (Event::Member { kind, member }, Some(entry)) = (event, changes.next_if(|_| true)) {
+                self.begin(entry.order..=entry.order);
+                self.add_changes(*kind, core::slice::from_ref(member));
+            }
         }
     }
 }
 
-fn change(kind: MemberEvent, names: &[&str]) -> Arc<AgentEvent> {
-    Arc::new(AgentEvent::Members { kind, members: names.iter().map(|name| member(name)).collect() })
+fn change(kind: MemberEvent, names: &[&str]) -> Vec<Event> {
+    names.iter().map(|name| Event::Member { kind, member: member(name) }).collect()
 }
 
 fn handler(text: &str) -> Arc<Handler> {
@@ -49,8 +52,8 @@ fn handler(text: &str) -> Arc<Handler> {
 
 /// The script that runs next, followed by its event: the number of a user event, or the kind of change and the members.
 fn next(queue: &mut Queue) -> Option<String> {
-    let (handler, event) = queue.next()?;
-    let what = match &*event {
+    let Run { handler, event, .. } = queue.next(Waker::noop())?;
+    let what = match &event {
         AgentEvent::User { ltime, .. } => ltime.0.to_string(),
         AgentEvent::Members { kind, members } => {
             let names: Vec<_> = members.iter().map(|member| member.name.to_string()).collect();
@@ -76,7 +79,7 @@ fn run_all(queue: &mut Queue) -> Vec<String> {
 #[test]
 fn one_at_a_time_in_order() {
     let (a, b) = (handler("a"), handler("b"));
-    let mut queue = Queue::new(SERFS, vec![Arc::clone(&a), Arc::clone(&b)]);
+    let mut queue = Queue::new(SharedInbox::alone(), SERFS, vec![Arc::clone(&a), Arc::clone(&b)]);
     (1..=2).for_each(|n| queue.add(&event(n)));
     assert_eq!(queue.waiting(), 4);
     for (ran, expected) in [(&a, "a1"), (&b, "b1"), (&a, "a2"), (&b, "b2")] {
@@ -90,7 +93,8 @@ fn one_at_a_time_in_order() {
 #[test]
 fn a_slow_one_holds_up_only_itself() {
     let (a, b) = (handler("a"), handler("b"));
-    let mut queue = Queue::new(Policy { at_once: 2, ..SERFS }, vec![Arc::clone(&a), Arc::clone(&b)]);
+    let mut queue =
+        Queue::new(SharedInbox::alone(), Policy { at_once: 2, ..SERFS }, vec![Arc::clone(&a), Arc::clone(&b)]);
     (1..=3).for_each(|n| queue.add(&event(n)));
     assert_eq!(next(&mut queue).as_deref(), Some("a1"));
     for expected in ["b1", "b2", "b3"] {
@@ -108,7 +112,7 @@ fn a_slow_one_holds_up_only_itself() {
 #[test]
 fn changes_keep_their_place_among_events() {
     use MemberEvent::{Failed, Join};
-    let mut queue = Queue::new(SERFS, vec![handler("a")]);
+    let mut queue = Queue::new(SharedInbox::alone(), SERFS, vec![handler("a")]);
     queue.add(&event(1));
     queue.add(&change(Join, &["m"]));
     queue.add(&change(Join, &["l", "n"]));
@@ -133,7 +137,7 @@ fn waiting_changes_are_merged() {
         (&[Failed, Reap, Join, Leave],             "failed,reap,join,leave"),
     ];
     for (changes, expected) in table {
-        let mut queue = Queue::new(SERFS, vec![handler("a")]);
+        let mut queue = Queue::new(SharedInbox::alone(), SERFS, vec![handler("a")]);
         changes.iter().for_each(|kind| queue.add(&change(*kind, &["m"])));
         let handled = run_all(&mut queue);
         let kinds: Vec<_> = handled.iter().map(|run| run.split(' ').nth(1).unwrap()).collect();
@@ -144,14 +148,14 @@ fn waiting_changes_are_merged() {
 /// A waiting change is handled with the latest data of its member.
 #[test]
 fn the_latest_data_counts() {
-    let mut queue = Queue::new(SERFS, vec![handler("a")]);
+    let mut queue = Queue::new(SharedInbox::alone(), SERFS, vec![handler("a")]);
     for meta in [b"1", b"2"] {
         let mut member = member("m");
         member.meta = (*meta).into();
-        queue.add(&Arc::new(AgentEvent::Members { kind: MemberEvent::Update, members: vec![member] }));
+        queue.add(&[Event::Member { kind: MemberEvent::Update, member }]);
     }
-    let (_, event) = queue.next().unwrap();
-    assert_matches!(&*event, AgentEvent::Members { members, .. } if *members[0].meta == *b"2");
+    let Run { event, .. } = queue.next(Waker::noop()).unwrap();
+    assert_matches!(&event, AgentEvent::Members { members, .. } if *members[0].meta == *b"2");
 }
 
 /// If a join waits while the member's tags change, a handler that gets only joins gets the new tags. The same is true
@@ -160,13 +164,13 @@ fn the_latest_data_counts() {
 fn the_latest_data_counts_for_handlers_of_one_kind() {
     use MemberEvent::{Join, Update};
     for (waiting, other) in [(Join, Update), (Update, Join)] {
-        let mut queue = Queue::new(SERFS, vec![handler(&format!("{}=a", waiting.as_str()))]);
+        let mut queue = Queue::new(SharedInbox::alone(), SERFS, vec![handler(&format!("{}=a", waiting.as_str()))]);
         queue.add(&change(waiting, &["m"]));
         let mut latest = member("m");
         latest.meta = (*b"new").into();
         queue.add_changes(other, &[latest]);
-        let (_, event) = queue.next().unwrap();
-        assert_matches!(&*event, AgentEvent::Members { members, .. } if *members[0].meta == *b"new");
+        let Run { event, .. } = queue.next(Waker::noop()).unwrap();
+        assert_matches!(&event, AgentEvent::Members { members, .. } if *members[0].meta == *b"new");
     }
 }
 
@@ -187,7 +191,7 @@ fn changes_cancel_out_across_handlers() {
     for (changes, one, several) in table {
         for (at_once, expected) in [(1, one), (2, several)] {
             let list = [Join, Update, Leave, Failed, Reap].map(|kind| handler(&format!("{}=a", kind.as_str())));
-            let mut queue = Queue::new(Policy { at_once, ..SERFS }, list.to_vec());
+            let mut queue = Queue::new(SharedInbox::alone(), Policy { at_once, ..SERFS }, list.to_vec());
             changes.iter().for_each(|kind| queue.add(&change(*kind, &["m"])));
             let handled = run_all(&mut queue);
             let kinds: Vec<_> = handled.iter().map(|run| run.split(' ').nth(1).unwrap()).collect();
@@ -202,7 +206,7 @@ fn a_waiting_update_hides_no_return() {
     use MemberEvent::{Failed, Join, Update};
     let [u, j, f] = ["member-update=u", "member-join=j", "member-failed=f"].map(handler);
     let list = vec![Arc::clone(&u), Arc::clone(&j), Arc::clone(&f)];
-    let mut queue = Queue::new(Policy { at_once: 3, ..SERFS }, list);
+    let mut queue = Queue::new(SharedInbox::alone(), Policy { at_once: 3, ..SERFS }, list);
     queue.add(&change(Update, &["m"]));
     assert_eq!(next(&mut queue).as_deref(), Some("u update m")); // keeps running
     queue.add(&change(Join, &["x"]));
@@ -229,8 +233,11 @@ fn scripts_end_up_with_the_real_state() {
         (state >> 33) % below
     };
     for round in 0..2000 {
-        let mut queue =
-            Queue::new(SERFS, vec![handler("all"), handler("member-join=add"), handler("member-failed=del")]);
+        let mut queue = Queue::new(
+            SharedInbox::alone(),
+            SERFS,
+            vec![handler("all"), handler("member-join=add"), handler("member-failed=del")],
+        );
         let names = ["m", "n"];
         let (mut real, mut listed, mut heard) = ([false; 2], [false; 2], [false; 2]);
         let mut handle = |run: String| {
@@ -264,7 +271,7 @@ fn scripts_end_up_with_the_real_state() {
 #[test]
 #[ignore = "alone: needs the machine for itself"]
 fn changes_are_queued_quickly_while_many_wait() {
-    let mut queue = Queue::new(SERFS, ["a", "b"].map(handler).to_vec());
+    let mut queue = Queue::new(SharedInbox::alone(), SERFS, ["a", "b"].map(handler).to_vec());
     let members: Vec<_> = (0..20_000).map(|n| member(&format!("m{n}"))).collect();
     let start = std::time::Instant::now();
     for _ in 0..2 {
@@ -281,9 +288,9 @@ fn changes_are_queued_quickly_while_many_wait() {
 /// A list of members that would exceed the maximum length is split into several runs.
 #[test]
 fn runs_for_many_members_are_split() {
-    let mut queue = Queue::new(SERFS, vec![handler("a")]);
+    let mut queue = Queue::new(SharedInbox::alone(), SERFS, vec![handler("a")]);
     let members = (0..=MEMBERS_MAX).map(|n| member(&format!("m{n}")));
-    queue.add(&Arc::new(AgentEvent::Members { kind: MemberEvent::Join, members: members.collect() }));
+    queue.add_changes(MemberEvent::Join, &members.collect::<Vec<_>>());
     let lens: Vec<_> = run_all(&mut queue).iter().map(|run| run.split(',').count()).collect();
     assert_eq!(lens, [MEMBERS_MAX, 1]);
 }
@@ -292,7 +299,7 @@ fn runs_for_many_members_are_split() {
 #[test]
 fn queues_are_bounded_and_the_busy_can_be_skipped() {
     let a = handler("a");
-    let new = |policy| Queue::new(policy, vec![Arc::clone(&a)]);
+    let new = |policy| Queue::new(SharedInbox::alone(), policy, vec![Arc::clone(&a)]);
     let mut queue = new(Policy { queue_max: 3, ..SERFS });
     (1..=5).for_each(|n| queue.add(&event(n)));
     queue.add(&change(MemberEvent::Failed, &["m"]));
@@ -308,8 +315,7 @@ fn queues_are_bounded_and_the_busy_can_be_skipped() {
     assert_eq!(run_all(&mut queue), ["a failed m"]);
 
     let mut queue = new(SERFS);
-    let fit = BYTES_MAX / cost(&with_payload(1, 512));
-    assert!(fit > 40_000);
+    let fit = (32 << 20) / (112 + 1 + 512);
     (0..=fit as u64).for_each(|n| queue.add(&with_payload(n, 512)));
     assert_eq!(queue.waiting(), fit);
     assert_eq!(next(&mut queue).as_deref(), Some("a0"));
@@ -321,7 +327,8 @@ fn queues_are_bounded_and_the_busy_can_be_skipped() {
 /// running. If the handler occurs more often than before, the additional ones start without events.
 #[test]
 fn handlers_that_stay_are_known_again() {
-    let mut queue = Queue::new(Policy { at_once: 9, ..SERFS }, ["a", "b", "a"].map(handler).to_vec());
+    let mut queue =
+        Queue::new(SharedInbox::alone(), Policy { at_once: 9, ..SERFS }, ["a", "b", "a"].map(handler).to_vec());
     queue.add(&event(1));
     assert_eq!([next(&mut queue), next(&mut queue)], [Some("a1".into()), Some("b1".into())]);
     queue.add(&event(2));
@@ -349,7 +356,7 @@ fn new_handlers_take_over() {
     ];
     for (before, after, expected) in table {
         let list = |texts: &[&str]| texts.iter().map(|text| handler(text)).collect::<Vec<_>>();
-        let mut queue = Queue::new(SERFS, list(before));
+        let mut queue = Queue::new(SharedInbox::alone(), SERFS, list(before));
         queue.add(&event(1));
         next(&mut queue).unwrap();
         queue.running.clear();
@@ -368,7 +375,7 @@ fn new_handlers_take_over() {
 /// A published value that changes again while it waits is handled once. After a reload, it waits for the new handler.
 #[test]
 fn values_wait_once() {
-    let mut queue = Queue::new(SERFS, vec![handler("value:cert=x"), handler("user=u")]);
+    let mut queue = Queue::new(SharedInbox::alone(), SERFS, vec![handler("value:cert=x"), handler("user=u")]);
     for (member, key) in [("a", "cert"), ("b", "cert"), ("a", "cert"), ("a", "shards")] {
         queue.add_value(&member.into(), key);
     }
@@ -377,20 +384,24 @@ fn values_wait_once() {
     assert_eq!(run_all(&mut queue), ["y a cert", "y b cert"]);
     queue.add_value(&"a".into(), "cert");
     assert_eq!(run_all(&mut queue), ["y a cert"]);
-    assert_eq!(queue.lines[0].bytes, 0);
 }
 
 #[test]
 fn a_full_queue_runs_the_handlers_for_missed() {
-    let mut queue = Queue::new(Policy { queue_max: 2, ..SERFS }, vec![handler("user=a"), handler("missed=b")]);
+    let mut queue = Queue::new(
+        SharedInbox::alone(),
+        Policy { queue_max: 2, ..SERFS },
+        vec![handler("user=a"), handler("missed=b")],
+    );
     (1..=9).for_each(|n| queue.add(&event(n)));
-    (0..3).for_each(|_| queue.add(&Arc::new(AgentEvent::Missed { count: 10, origin: None })));
+    (0..3).for_each(|_| queue.add(&[Event::Missed { count: 10 }]));
     let mut counts = Vec::new();
-    while let Some((handler, event)) = queue.next() {
-        counts.push(format!("{}{}", handler.script, event.user_events().unwrap().0));
+    while let Some(Run { handler, event, .. }) = queue.next(Waker::noop()) {
+        let count = if let AgentEvent::Missed { count, .. } = event { count } else { 1 };
+        counts.push(format!("{}{count}", handler.script));
         queue.ended(&handler);
     }
-    assert_eq!(counts, ["a1", "a1", "b7", "b30"]);
+    assert_eq!(counts, ["a1", "a1", "b37"]);
 }
 
 fn at_port(port: u16) -> [MemberInfo; 1] {
@@ -407,16 +418,16 @@ fn move_port(queue: &mut Queue, old: u16, new: u16) {
 /// Ends the running scripts, and starts all that may start. Shows the kind and the port of each.
 fn next_round(queue: &mut Queue) -> String {
     queue.running.clear();
-    let show = |(_, event): (_, Arc<AgentEvent>)| {
-        let AgentEvent::Members { kind, members } = &*event else { panic!("{event:?}") };
+    let show = |Run { event, .. }| {
+        let AgentEvent::Members { kind, members } = &event else { panic!("{event:?}") };
         format!("{kind:?}{}", members[0].address.port())
     };
-    core::iter::from_fn(|| queue.next()).map(show).collect()
+    core::iter::from_fn(|| queue.next(Waker::noop())).map(show).collect()
 }
 
 #[test]
 fn a_waiting_update_hides_no_move() {
-    let mut queue = Queue::new(SERFS, vec![handler("a")]);
+    let mut queue = Queue::new(SharedInbox::alone(), SERFS, vec![handler("a")]);
     queue.add_changes(MemberEvent::Update, &at_port(1));
     move_port(&mut queue, 1, 2);
     assert_eq!([(); 4].map(|()| next_round(&mut queue)), ["Update2", "Leave1", "Join2", ""]);
@@ -433,7 +444,7 @@ fn the_join_of_a_move_waits_for_its_leave() {
     ];
     for (meanwhile, expected) in table {
         let list = ["member-join=j", "member-leave=l", "member-failed=f"].map(handler);
-        let mut queue = Queue::new(Policy { at_once: 4, ..SERFS }, list.to_vec());
+        let mut queue = Queue::new(SharedInbox::alone(), Policy { at_once: 4, ..SERFS }, list.to_vec());
         move_port(&mut queue, 1, 2);
         assert_eq!(next_round(&mut queue), "Leave1");
         queue.add(&change(MemberEvent::Join, &["other"]));
@@ -447,7 +458,7 @@ fn the_join_of_a_move_waits_for_its_leave() {
 fn two_moves_in_a_row_take_back_the_first_address() {
     for at_once in [1, 4] {
         let list = ["member-join=j", "member-leave=l"].map(handler);
-        let mut queue = Queue::new(Policy { at_once, ..SERFS }, list.to_vec());
+        let mut queue = Queue::new(SharedInbox::alone(), Policy { at_once, ..SERFS }, list.to_vec());
         move_port(&mut queue, 1, 2);
         move_port(&mut queue, 2, 3);
         assert_eq!([(); 3].map(|()| next_round(&mut queue)), ["Leave1", "Join3", ""]);

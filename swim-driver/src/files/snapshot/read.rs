@@ -1,11 +1,12 @@
 //! Reads a snapshot line by line. The memory that this needs depends on what the file still says, not on its length.
 
-use std::io::{self, BufRead, Read as _};
+use std::io::{self, BufRead, Read as _, Seek};
 
 use swim_core::serf::snapshot::{Record, Restored};
 use tracing::warn;
 
-use crate::files::backlog::ledger::{Ledger, LedgerReader};
+use super::notes::BOUND;
+use crate::inbox::ledger::{Ledger, LedgerReader};
 
 /// What a snapshot contains.
 #[derive(Debug, Default)]
@@ -16,9 +17,19 @@ pub(crate) struct Contents {
     pub(crate) len: u64,
     /// Whether an incomplete line follows.
     pub(crate) is_torn: bool,
+    /// If the last lines count only together with more, where they begin, and how many are missing.
+    unfinished: Option<(u64, u64)>,
 }
 
 impl Contents {
+    /// Like [`read`](Self::read), but lines that count only together with missing ones are treated as torn.
+    pub(crate) fn read_whole_writes(mut file: impl BufRead + Seek, own: &[u8], rejoins: bool) -> io::Result<Self> {
+        let contents = Self::read(&mut file, own, rejoins)?;
+        let Some((len, _)) = contents.unfinished else { return Ok(contents) };
+        file.rewind()?;
+        Ok(Self { is_torn: true, ..Self::read(file.take(len), own, rejoins)? })
+    }
+
     /// Reads the snapshot for the member with the name `own`. Unreadable lines are logged and skipped.
     pub(crate) fn read(mut file: impl BufRead, own: &[u8], rejoin_after_leave: bool) -> io::Result<Self> {
         let mut contents = Self::default();
@@ -27,9 +38,14 @@ impl Contents {
         let mut bad = 0;
         let mut line = Vec::new();
         while let Some(len) = read_line(&mut file, &mut line)? {
+            let count = line.strip_prefix(BOUND.as_bytes()).and_then(|it| str::from_utf8(it).ok()?.parse().ok());
+            let missing = contents.unfinished.map(|(start, missing)| (start, missing - 1));
+            contents.unfinished = count.map(|count| (contents.len, count)).or(missing).filter(|(_, count)| *count > 0);
             contents.len += len;
             match Record::parse_line(&line) {
                 Ok(Some(record)) => {
+                    // A token must never fall, even if an older version has added it after a power failure.
+                    contents.unfinished.take_if(|_| matches!(record, Record::Token { .. }));
                     ledger.note_record(&record, own);
                     contents.records.push(record.into_owned());
                 }
@@ -95,7 +111,7 @@ mod tests {
     fn outdated_records_take_no_memory() {
         let churn = (0..RECORDS_MIN).map(|n| format!("alive: m{n} 10.0.0.2:1\nnot-alive: m{n}\nclock: {n}\n"));
         let text = format!("alive: first 10.0.0.1:1\n# waits: 1 7\n{}", churn.collect::<String>());
-        let Contents { records, ledger, len, is_torn } = read(&text);
+        let Contents { records, ledger, len, is_torn, .. } = read(&text);
         assert!(records.len() <= RECORDS_MIN, "{} records", records.len());
         assert_eq!((len, is_torn), (text.len() as u64, false));
 
@@ -106,6 +122,23 @@ mod tests {
         let mut lines = Vec::new();
         ledger.write_all(&mut lines);
         assert_eq!(lines, b"# waits: 1 7\n");
+    }
+
+    #[test]
+    fn bound_lines_count_only_together() {
+        for (rest, kept) in [
+            ("# lines: 2\nclock: 2\nclock: 3\n", true),
+            ("# lines: 2\nclock: 2\nclock: 3", false),
+            ("# lines: 3\nclock: 2\nclock: 3\n", false),
+            ("# lines: 3\nclock: 2\n# token: 3 job\n", true),
+            ("# lines: 9\nclock: 2\n# lines: 1\nclock: 3\n", true),
+            ("# lines: 0\nclock: 2\n# lines: x\nclock: 3\n", true),
+        ] {
+            let text = format!("clock: 1\n{rest}");
+            let Contents { records, len, is_torn, .. } =
+                Contents::read_whole_writes(io::Cursor::new(&text), b"own", false).unwrap();
+            assert_eq!((records.len(), len, is_torn), if kept { (3, text.len() as u64, false) } else { (1, 9, true) });
+        }
     }
 
     #[test]

@@ -3,12 +3,10 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::files::backlog::SUBSCRIBED_WITHIN;
 use crate::files::snapshot::Writer;
 use crate::files::trace::Files;
 use crate::runtime::Runtime;
 use crate::state::shared::Shared;
-use crate::sync::cancel::unless;
 use crate::tasks::StopGuard;
 use crate::tasks::drive::drive;
 use crate::tasks::streams::accept;
@@ -32,16 +30,6 @@ pub(super) fn snapshot_writer<R: Runtime>(shared: &Arc<Shared<R>>, writer: Write
         shared.spawn(|_| writer.run_as_task());
         Ok(())
     }
-}
-
-/// Ends the time in which the consumers of the earlier process may subscribe again and get their backlog.
-pub(super) fn subscription_deadline<R: Runtime>(shared: &Arc<Shared<R>>) {
-    shared.spawn(|shared| async move {
-        let waited = shared.runtime.sleep_until(shared.after(SUBSCRIBED_WITHIN));
-        if unless(shared.stopping.wait(), waited).await.is_some() {
-            shared.consumers.end_start();
-        }
-    });
 }
 
 /// Runs the main loop. Its task owns `guard`, so the member stops when the task ends or is dropped.
