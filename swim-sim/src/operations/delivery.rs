@@ -1,6 +1,7 @@
 //! User events that all members send while a step is carried out, and the rules for their delivery.
 
 use core::cell::RefCell;
+use core::ops::Range;
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
@@ -46,6 +47,8 @@ pub(super) struct Inbox {
     pub(super) before_outage: BTreeMap<Sender, u64>,
     /// The numbers that the second reader has yet to get, if there is one.
     pub(super) unread: Option<BTreeMap<Sender, VecDeque<u64>>>,
+    /// Those that it is applying.
+    pub(super) in_hand: Option<(Sender, Range<u64>)>,
 }
 
 impl Inbox {
@@ -197,7 +200,8 @@ impl Operator<'_> {
         Ok(())
     }
 
-    /// Ends the traffic of a step. Then each process must get to the last event that any other one has.
+    /// Ends the traffic of a step. Then each process must get to the last event that any other one has had, also
+    /// before a restart.
     pub(super) async fn catch_up(&self) -> Checked {
         if self.script.traffic.is_none() && !self.setting.is_drawn {
             return Ok(());
@@ -217,7 +221,7 @@ impl Operator<'_> {
                 // A newcomer may get the events of a sender that it has never known. Then it is owed the rest as well,
                 // if they are retained: the loss of events from before its join is not reported.
                 let begun = (it.senders.contains(sender) && !self.all.borrow().is_forgetful).then_some(&0);
-                let before = it.inbox.before.get(sender).or(begun).filter(|_| other.senders.contains(sender))?;
+                let before = it.inbox.before.get(sender).or(begun)?;
                 let ours = it.inbox.last.get(sender).map_or(before, |last| last.max(before));
                 (ours < theirs && !is_forgotten(sender.clone()))
                     .then(|| format!("is at event {ours} of {}, and {} at {theirs}", sender.0, other.name))
@@ -250,11 +254,12 @@ impl Operator<'_> {
     }
 
     /// The next process with the snapshot of this one, which has stopped or is killed, must go on exactly where it is.
-    pub(super) async fn hand_down(&self, machine: &str) {
+    pub(super) async fn hand_down(&self, machine: &str, is_killed: bool) {
         if self.setting.is_drawn {
             self.sim.sleep(ms(1)).await; // The program reads its last events.
             let Observers { running, disks, .. } = &mut *self.all.borrow_mut();
             if let Some(Process { snapshot: Some(path), inbox, .. }) = running.get_mut(machine) {
+                inbox.put_back(is_killed);
                 disks.entry(path.clone()).and_modify(|disk| disk.1 = core::mem::take(inbox));
             }
         }

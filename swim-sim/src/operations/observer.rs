@@ -175,7 +175,7 @@ pub(super) async fn program(all: Rc<RefCell<Observers>>, machine: String, runtim
             None => core::future::pending().await,
         }
     });
-    let mut reader = pin!(read(&all, &machine, &cluster, setting.reader));
+    let mut reader = pin!(read(&all, &machine, &cluster, setting));
     core::future::poll_fn(|cx| {
         let _never = join.as_mut().poll(cx);
         let is_over = listen.as_mut().poll(cx).is_ready() || speak.as_mut().poll(cx).is_ready();

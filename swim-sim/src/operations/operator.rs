@@ -561,7 +561,7 @@ impl<'a> Operator<'a> {
         if stop == Stop::PowerOff {
             self.note_outage(machine);
         } else {
-            self.hand_down(machine).await;
+            self.hand_down(machine, stop == Stop::Crash).await;
         }
         self.kill(machine);
     }

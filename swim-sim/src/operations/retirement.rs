@@ -37,7 +37,7 @@ impl Operator<'_> {
         cluster.stopped().await;
         let took = self.sim.clock() - began;
         forbid("last-event", (took > ms(1001)).then(|| format!("the shutdown took {took:?}")))?;
-        self.hand_down(machine).await;
+        self.hand_down(machine, false).await;
         self.kill(machine);
         if leads && self.is_clear && can_elect {
             // TCP repeats a lost segment after 200 ms, and a lost SYN after a second.

@@ -52,6 +52,8 @@ pub(super) struct Setting {
     pub(super) call: Call,
     pub(super) has_one_sender: bool,
     pub(super) reader: Reader,
+    /// Whether the second reader has the policy of the agent's handlers.
+    pub(super) is_reader_a_handler: bool,
     /// Whether a pause is a suspend, which stops the machine's clock and its network.
     pub(super) suspends: bool,
     /// Whether a suspend stops the time of day as well.
@@ -373,6 +375,7 @@ impl World {
         // It comes last, because its data would stretch the bounds of later acts.
         let transfer = transfer.filter(|_| members <= 12).map(|it| Act::Transfer(seed as usize % members, it));
         world.scenes.extend(transfer.map(|act| (act, None)));
+        world.setting.is_reader_a_handler = dealer.deal("handler", &[false, true]);
         if EVERYDAY.contains(&dealer.scale) {
             world.make_everyday(rng);
             // It no longer has all the values that were dealt.
@@ -452,6 +455,7 @@ const SIMPLIFICATIONS: &[fn(&mut World)] = &[
     |world| world.setting.has_key = false,
     |world| world.setting.call = Call::Nothing,
     |world| world.setting.reader = Reader::None,
+    |world| world.setting.is_reader_a_handler = false,
     |world| world.setting.suspends = false,
     |world| world.setting.clocks = None,
     |world| world.setting.freezes = false,

@@ -1,0 +1,92 @@
+//! The example `tally`, under schedules of faults.
+
+#[path = "../../../swim-tokio/examples/counting/mod.rs"]
+mod counting;
+
+use core::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::rc::Rc;
+
+use counting::Tally;
+use futures_lite::future::or;
+use swim_driver::{Cluster, Options, Runtime as _};
+use swim_sim::rng::Rng;
+use swim_sim::schedule::Faults;
+use swim_sim::{Simulated, ms, secs};
+
+const NAMES: [&str; 3] = ["a", "b", "c"];
+
+#[derive(Default)]
+struct World {
+    is_sending: Cell<bool>,
+    sent: Cell<u64>,
+    stored: RefCell<BTreeMap<&'static str, Tally>>,
+}
+
+/// A kill may come before an event is stored, or after that and before it counts as read.
+async fn count(name: &'static str, world: Rc<World>, snapshot: PathBuf) {
+    let mut options = Options::lan(name, ([0, 0, 0, 0], 7946).into());
+    options.seeds = NAMES.map(String::from).into();
+    options.snapshot = Some(snapshot);
+    let cluster = Cluster::<Simulated>::start(options).await.expect("the options are valid");
+    let pause = |time| cluster.runtime().sleep_until(cluster.runtime().now() + time);
+    let mut events = cluster.events();
+
+    let read = async {
+        let stop = async || {
+            cluster.runtime().stop_requested().await;
+            None
+        };
+        while let Some((event, origin)) = or(stop(), events.next_with_origin()).await {
+            pause(ms(40)).await;
+            world.stored.borrow_mut().entry(name).or_default().apply(&event, origin.as_ref());
+            pause(ms(40)).await;
+        }
+    };
+    let send = async {
+        loop {
+            pause(ms(500)).await;
+            if world.is_sending.get() && cluster.user_event("tick", None, false).is_ok() {
+                world.sent.update(|sent| sent + 1);
+            }
+        }
+    };
+    or(read, send).await;
+    cluster.shutdown().await;
+}
+
+/// Returns how many of the tallies are exact. All others have been told how many events they have missed.
+fn exact_tallies(seed: u64) -> usize {
+    let (world, disks) = (Rc::new(World::default()), tempfile::tempdir().expect("a directory"));
+    let mut rng = Rng::new(seed);
+    let schedule = Faults::new(&NAMES).schedule(&Vec::from_iter((0..64).map(|_| rng.below(256) as u8)));
+    schedule.run(async |sim, schedule| {
+        for name in NAMES {
+            let (world, snapshot) = (world.clone(), disks.path().join(name));
+            sim.node(name, move |_| count(name, world.clone(), snapshot.clone()));
+        }
+        sim.sleep(secs(5)).await;
+        world.is_sending.set(true);
+        schedule.play(sim).await;
+        world.is_sending.set(false);
+        sim.sleep(secs(180)).await;
+    });
+
+    let stored = world.stored.borrow();
+    for (name, Tally { count, missed, .. }) in stored.iter() {
+        assert_eq!(count + missed, world.sent.get(), "{name} has counted {count} with the seed {seed}: {schedule:?}");
+    }
+    stored.values().filter(|tally| tally.missed == 0).count()
+}
+
+#[test]
+fn each_tally_is_exact_or_knows_what_it_has_missed() {
+    assert!((0..8).map(exact_tallies).sum::<usize>() > 0);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_tallies_in_a_thousand_schedules() {
+    println!("{} of 3000 are exact", (1000..2000).map(exact_tallies).sum::<usize>());
+}
