@@ -32,7 +32,9 @@ async fn main() -> Result<(), Box<dyn core::error::Error>> {
     options.snapshot = Some(format!("{name}.snapshot").into());
     let cluster = Cluster::start(options).await?;
     let mut events = cluster.events();
-    cluster.synced().await;
+    if !seeds.is_empty() {
+        cluster.synced().await;
+    }
     println!("members at {}", cluster.bound_address());
     std::thread::spawn(move || {
         for line in io::stdin().lines().map_while(Result::ok) {

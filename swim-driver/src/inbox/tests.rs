@@ -257,7 +257,13 @@ fn many_lost_events_run_one_command() {
     let mut scene = Scene::restarted(Host::Agent, &lines);
     let ids = scene.handlers(&["x", "!"]);
     (1..300).for_each(|number| scene.send_numbered([b'x', b'y'][number as usize % 2], number));
+    assert!(scene.lines().ends_with("# waits: 101 150\n"), "their numbers are not consecutive");
     assert_eq!([scene.text(ids[0]), scene.text(ids[1])], ["x".repeat(149), "[150]".into()]);
+
+    for (count, number) in [(2, 1001), (3, 1003)] {
+        scene.inbox.publish(Event::Missed { count }, Some(origin("a".into(), 9, number)));
+    }
+    assert!(scene.lines().starts_with("# waits: 101 5 9 1001 61\n"));
 }
 
 #[test]

@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 use counting::Tally;
 use futures_lite::future::or;
-use swim_driver::{Cluster, Options, Runtime as _};
+use swim_driver::{Cluster, Event, LamportTime, Options, Runtime as _};
 use swim_sim::rng::Rng;
 use swim_sim::schedule::Faults;
 use swim_sim::{Simulated, ms, secs};
@@ -78,6 +78,16 @@ fn exact_tallies(seed: u64) -> usize {
         assert_eq!(count + missed, world.sent.get(), "{name} has counted {count} with the seed {seed}: {schedule:?}");
     }
     stored.values().filter(|tally| tally.missed == 0).count()
+}
+
+#[test]
+fn a_report_may_repeat_events_and_follow_later_ones() {
+    let mut tally = Tally::default();
+    let user = Event::User { ltime: LamportTime(1), name: [].into(), payload: None, coalesce: false };
+    for (event, number) in [(&user, 1), (&user, 1), (&user, 7), (&Event::Missed { count: 6 }, 1), (&user, 7)] {
+        tally.apply(event, Some(&swim_core::internal::origin("a".into(), 9, number)));
+    }
+    assert_eq!((tally.count, tally.missed), (2, 5));
 }
 
 #[test]

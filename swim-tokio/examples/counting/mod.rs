@@ -1,6 +1,7 @@
 //! State that is exact although events may come again.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 use swim_driver::{Event, EventOrigin, Generation};
@@ -11,8 +12,8 @@ pub(crate) struct Tally {
     pub(crate) count: u64,
     /// The events that were lost, and so are not counted.
     pub(crate) missed: u64,
-    /// For each sender, the generations of its processes, with the number of the last event that is included.
-    last: BTreeMap<String, Vec<(u64, u64)>>,
+    /// For each sender, the generations of its processes, with the numbers of the events that are included.
+    included: BTreeMap<String, Vec<(u64, Range<u64>)>>,
 }
 
 impl Tally {
@@ -24,12 +25,17 @@ impl Tally {
             Event::Member { .. } | _ => return false,
         };
         if let Some(EventOrigin { member, generation, number, .. }) = origin {
-            let processes = self.last.entry(member.to_string()).or_default();
-            let known = processes.extract_if(.., |(known, _)| generation.is_same_process(Generation(*known))).next();
-            let (last, end) = (known.map_or(0, |(_, last)| last), number + events - 1);
-            // After a kill, the last events come again.
-            events = events.min(end.saturating_sub(last));
-            processes.push((generation.0, last.max(end)));
+            // After a kill, the last events come again. Under a new name, a report may follow later events.
+            let (runs, new) = (self.included.entry(member.to_string()).or_default(), *number..number + events);
+            let mut whole = new.clone();
+            let touches = |(process, run): &mut (u64, Range<u64>)| {
+                generation.is_same_process(Generation(*process)) && run.start <= new.end && new.start <= run.end
+            };
+            for (_, run) in runs.extract_if(.., touches) {
+                events -= run.end.min(new.end) - run.start.max(new.start);
+                whole = whole.start.min(run.start)..whole.end.max(run.end);
+            }
+            runs.push((generation.0, whole));
         }
         *total += events;
         true

@@ -166,6 +166,7 @@ impl Logs {
 
     /// Carries out a verdict, and delivers the events that were held back.
     pub(super) fn give_up(&mut self, now: Instant, cursor: &Cursor, id: LogId, extent: Extent) {
+        let sent = self.sent_or_now(now, self.logs.get(&id).and_then(|log| log.dated));
         let Some(gap) = self.gaps.get_mut(&id) else { return };
         let Some(log) = self.logs.get_mut(&id) else { return };
         let through = match extent {
@@ -173,7 +174,7 @@ impl Logs {
             Extent::BeforeHeld => end_of_overdue_holes(now, log),
             Extent::NextEvent => Some(Position { number: log.next(), sent: micros(now), ..log.done }),
             Extent::ThroughSnapshotHead => {
-                log.rewound().map(|head| Position { number: head.number, ltime: head.ltime, sent: micros(now) })
+                log.rewound().map(|head| Position { number: head.number, ltime: head.ltime, sent })
             }
             Extent::Nothing => None,
         };
