@@ -40,7 +40,7 @@ async fn main() -> Result<(), Box<dyn core::error::Error>> {
         for line in io::stdin().lines().map_while(Result::ok) {
             let _ = cluster.user_event(line, None, false).inspect_err(|error| eprintln!("not sent: {error}"));
         }
-        std::mem::forget(cluster); // The member keeps running.
+        core::mem::forget(cluster); // The member keeps running.
     });
 
     while let Some((event, origin)) = events.next_with_origin().await {

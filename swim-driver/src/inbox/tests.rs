@@ -245,6 +245,15 @@ fn only_events_from_before_the_start_wait_for_the_file() {
     }
 }
 
+#[test]
+fn the_first_event_of_a_first_start_waits_for_the_file() {
+    let mut scene = Scene::without_snapshot(0);
+    scene.inbox.restore(Ledger::default(), Host::Program, false, |_, _, _| None);
+    let reader = scene.inbox.subscribe_reader(false);
+    scene.send("xy");
+    assert_eq!([(); 2].map(|()| scene.next(reader).unwrap().1), [Care::Written, Care::None]);
+}
+
 /// Each handler has waited for every second event, or the second has been removed.
 #[test]
 fn many_lost_events_run_one_command() {
@@ -256,7 +265,7 @@ fn many_lost_events_run_one_command() {
 
     let mut scene = Scene::restarted(Host::Agent, &lines);
     let ids = scene.handlers(&["x", "!"]);
-    (1..300).for_each(|number| scene.send_numbered([b'x', b'y'][number as usize % 2], number));
+    (1..300).for_each(|number| scene.send_numbered(b"xy"[number as usize % 2], number));
     assert!(scene.lines().ends_with("# waits: 101 150\n"), "their numbers are not consecutive");
     assert_eq!([scene.text(ids[0]), scene.text(ids[1])], ["x".repeat(149), "[150]".into()]);
 
@@ -357,7 +366,7 @@ fn kept_events_beyond_the_limit_are_counted() {
     let mut scene = Scene::restarted(Host::Agent, "");
     let long = Event::User {
         ltime: LamportTime(1),
-        name: [b'x'].into(),
+        name: (*b"x").into(),
         payload: Some(vec![0; 1 << 20].into()),
         coalesce: false,
     };

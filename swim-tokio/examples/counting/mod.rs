@@ -1,7 +1,7 @@
 //! State that is exact although events may come again.
 
+use core::ops::Range;
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 use swim_driver::{Event, EventOrigin, Generation};
