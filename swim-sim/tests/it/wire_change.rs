@@ -178,6 +178,50 @@ fn a_thousand_members_change() {
     stories(1, async |all, rng| change(all, rng, 1000, 0).await);
 }
 
+/// Sends `before` events a second on Serf's wire, and `after` events a second from the change on. Returns how many
+/// deliveries of the events of each wire are missing.
+async fn flood(all: &Members<'_>, rng: &mut Rng, before: u32, after: u32) -> [usize; 2] {
+    all.start(&NAMES, rng, on_serfs_wire).await;
+    settle(all, &NAMES, Codec::Serf).await;
+    let is_native = |name: &str| all.at(name).config().wire.codec == Codec::Native;
+    let mut sent = [0; 2];
+    let talk = async {
+        let mut left = 2 * after;
+        while left > 0 {
+            let sender = NAMES[rng.below(NAMES.len() as u64) as usize];
+            let wire = usize::from(is_native(sender));
+            sent[wire] += usize::from(all.at(sender).user_event(format!("{wire}-{}", sent[wire]), None, false).is_ok());
+            left -= u32::from(is_native("a"));
+            all.sim.sleep(secs(1) / if is_native("a") { after } else { before }).await;
+        }
+    };
+    let change = async {
+        all.sim.sleep(secs(2)).await;
+        all.at("a").use_native_wire().await.unwrap();
+    };
+    zip(talk, change).await;
+    all.sim.sleep(secs(40)).await;
+
+    let mut missing = sent.map(|count| count * NAMES.len());
+    for member in NAMES {
+        let mut seen = BTreeSet::new();
+        for event in all.log(member) {
+            if let Event::User { name, .. } = event {
+                missing[usize::from(name[0] - b'0')] -= 1;
+                assert!(seen.insert(name), "{member} has an event twice");
+            }
+        }
+    }
+    missing
+}
+
+/// Events that are still on their way without a number arrive, although the flood advances the clock past them.
+#[test]
+#[ignore = "heavy"]
+fn a_flood_after_the_change_displaces_no_event() {
+    stories(3, async |all, rng| assert_eq!(flood(all, rng, 100, 1000).await, [0, 0]));
+}
+
 #[test]
 fn each_obstacle_is_named_and_nothing_changes() {
     stories(1, async |all, rng| {
