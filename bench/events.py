@@ -4,10 +4,12 @@
     bench/events.py OLD NEW [ROUNDS]
 
 Each build runs as a sender and a receiver on loopback, and the builds take turns. Only the receiver's time counts,
-without that of its handlers' commands. The table shows the medians of the rounds, of which there are 9 by default.
+including that of its handlers. The table shows the medians of the rounds, of which there are 9 by default.
+Linux reports the handlers' time in steps of 10 ms, so loads with handlers need several hundred events.
 """
 
 import asyncio
+import os
 import statistics
 import sys
 import time
@@ -33,8 +35,8 @@ class Load:
 
 LOADS = [
     Load("100 a second, no handler", handlers=0, events=100, at_once=1),
-    Load("100 a second, one handler", handlers=1, events=100, at_once=1),
-    Load("100 a second, two handlers", handlers=2, events=100, at_once=1),
+    Load("100 a second, one handler", handlers=1, events=300, at_once=1),
+    Load("100 a second, two handlers", handlers=2, events=300, at_once=1),
     Load("a burst, no handler", handlers=0, events=2000, at_once=100),
     Load("a burst, one handler", handlers=1, events=300, at_once=100),
 ]
@@ -48,8 +50,11 @@ class Pair:
     runs: Path  # Grows by one byte with each run of a handler.
 
     def seconds(self) -> float:
-        """The receiver's processor time, from the clock of clock_getcpuclockid."""
-        return time.clock_gettime((~self.receiver.process.pid << 3) | 2)
+        """The receiver's processor time, from the clock of clock_getcpuclockid, plus that of its ended children."""
+        pid = self.receiver.process.pid
+        fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+        children = (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")  # cutime and cstime
+        return time.clock_gettime((~pid << 3) | 2) + children
 
 
 async def start(program: str, load: Load, folder: Path) -> Pair:
