@@ -1,27 +1,36 @@
 #!/usr/bin/env python3
-"""Measures request and reply: a client asks one member by name, and waits for the answer before it asks again.
+"""Measures request and reply: queries to one member by name, to all members, and with a tag filter.
 
 Needs Linux, iproute2, and root or user namespaces. bench/README.md explains the rows.
 """
 
 import argparse
+import itertools
 import json
 import os
+import select
 import shutil
 import subprocess
 import sys
 import time
 from pathlib import Path
+from typing import NamedTuple
 
 sys.dont_write_bytecode = True
 
 import agent
 from agent import ROOT, Bench
 from rig.cleanup import isolate, scratch
+from rig.process import Process
 from rig.rpc import BlockingRpc, Record, request
-from rig.waiting import Stuck
+from rig.waiting import PATIENCE, Stuck, block_until
 
 CALM = 2.0  # seconds
+PACE = 0.001  # seconds between two queries with a tag filter
+TIMEOUT = 2  # seconds that each of them waits for its answer
+CONNECTIONS = 16  # that share them, because an agent allows 512 running queries for each
+KINDS = ["named", "broadcast", "tag"]
+NATS_PORT = 4222
 SERF_SIZE = 12
 MANIFEST = """
 [package]
@@ -33,8 +42,14 @@ name = "queries-{name}"
 path = {program}
 [dependencies]
 swim-tokio.path = {library}
-tokio = {{ version = "1", features = ["rt", "time"] }}
+tokio = {{ version = "1", features = ["io-util", "macros", "net", "rt", "time"] }}
 """
+
+
+class Figures(NamedTuple):
+    rate: float
+    unanswered: float
+    packets: float | None = None
 
 
 def build(name: str, source: Path, profile: str) -> Path:
@@ -49,9 +64,18 @@ def build(name: str, source: Path, profile: str) -> Path:
     return target / ("debug" if profile == "dev" else profile) / f"queries-{name}"
 
 
-def through_library(program: Path, size: int, seconds: float) -> tuple[float, float]:
-    rate, packets = subprocess.check_output([str(program), str(size), str(seconds)]).split()
-    return float(rate), float(packets)
+def through_library(program: Path, kind: str, number: int, seconds: float) -> Figures:
+    return Figures(*map(float, subprocess.check_output([str(program), kind, str(number), str(seconds)]).split()))
+
+
+def through_nats(program: Path, server: str, directory: Path, seconds: float) -> Figures:
+    broker = Process([server, "--addr=127.0.0.1", f"--port={NATS_PORT}"], log=directory / "nats.log")
+    try:
+        block_until("the start of nats-server", lambda: "Server is ready" in broker.logged(), PATIENCE)
+        return through_library(program, "nats", NATS_PORT, seconds)
+    finally:
+        broker.kill()
+        broker.wait()
 
 
 def datagrams() -> int:
@@ -60,38 +84,82 @@ def datagrams() -> int:
     return int(values[names.index("OutDatagrams")])
 
 
-def receive(rpc: BlockingRpc, key: str, value: str) -> Record:
-    """Skips records until one has this entry."""
-    while True:
-        records = rpc.receive()
-        if errors := [record["Error"] for record in records if record.get("Error")]:
-            raise Stuck(f"an agent reports: {errors[0]}")
-        if found := [record for record in records if record.get(key) == value]:
-            return found[0]
+def receive(rpc: BlockingRpc, key: str, value: str) -> list[Record]:
+    """Waits for data, and returns the records in it that have this entry."""
+    records = rpc.receive()
+    if errors := [record["Error"] for record in records if record.get("Error")]:
+        raise Stuck(f"an agent reports: {errors[0]}")
+    return [record for record in records if record.get(key) == value]
 
 
-def through_rpc(bench: Bench, kind: str, size: int, seconds: float) -> tuple[float, float]:
-    (asker, *_, owner), _, _ = bench.cluster(kind, size)
-    owner.rpc.call("stream", {"Type": "query"})
+def send(rpc: BlockingRpc, command: str, body: Record) -> None:
+    rpc.socket.sendall(request(command, next(rpc.numbers), body))
+
+
+def answer(rpc: BlockingRpc) -> int:
+    """Waits for data, and answers the queries in it. Returns their number."""
+    queries = receive(rpc, "Event", "query")
+    for query in queries:
+        send(rpc, "respond", {"ID": query["ID"], "Payload": b"value"})
+    return len(queries)
+
+
+def in_turn(asker: BlockingRpc, owners: list[BlockingRpc], query: Record, seconds: float) -> tuple[float, int, int]:
+    """Sends each query when all owners have answered the previous one. Returns the rate, the requests, and 0 lost."""
+    began, requests = time.perf_counter(), 0
+    while time.perf_counter() < began + seconds:
+        send(asker, "query", query | {"UntilAnswered": True})
+        for owner in owners:
+            while not answer(owner):
+                pass
+        awaited = len(owners)
+        while awaited:
+            awaited -= len(receive(asker, "Type", "response"))
+        requests += 1
+    return requests / (time.perf_counter() - began), requests, 0
+
+
+def paced(askers: list[BlockingRpc], owner: BlockingRpc, query: Record, seconds: float) -> tuple[float, int, int]:
+    """Sends queries at a fixed rate. Returns the answers a second, the requests, and the unanswered requests."""
+    began, requests, answers = time.perf_counter(), 0, 0
+    while (elapsed := time.perf_counter() - began) < seconds + TIMEOUT:
+        if requests * PACE <= elapsed < seconds:
+            send(askers[requests % len(askers)], "query", query | {"Timeout": TIMEOUT * 10**9})
+            requests += 1
+        wait = max(requests * PACE - elapsed, 0) if elapsed < seconds else PACE
+        ready, _, _ = select.select([it.socket for it in (*askers, owner)], [], [], wait)
+        if owner.socket in ready:
+            answer(owner)
+        answers += sum(len(receive(it, "Type", "response")) for it in askers if it.socket in ready)
+    return answers / seconds, requests, requests - answers
+
+
+def through_rpc(bench: Bench, version: str, kind: str, size: int, seconds: float) -> Figures:
+    agents, _, _ = bench.cluster(version, size)
+    askers = [BlockingRpc((agents[0].ip, agent.RPC_PORT), PATIENCE) for _ in range(CONNECTIONS)]
+    owners = [it.rpc for it in (agents if kind == "broadcast" else agents[-1:])]
+    owners[-1].call("tags", {"Tags": {"role": "owner"}})
+    for owner in owners:
+        owner.call("stream", {"Type": "query"})
     time.sleep(CALM)
     before = datagrams()
     time.sleep(CALM)
     idle_rate = (datagrams() - before) / CALM
 
-    query = {"Name": "get", "Payload": b"key", "FilterNodes": [owner.name], "UntilAnswered": True}
-    before, began, requests = datagrams(), time.perf_counter(), 0
-    while time.perf_counter() < began + seconds:
-        asker.rpc.socket.sendall(request("query", next(asker.rpc.numbers), query))
-        answer = {"ID": receive(owner.rpc, "Event", "query")["ID"], "Payload": b"value"}
-        owner.rpc.socket.sendall(request("respond", next(owner.rpc.numbers), answer))
-        receive(asker.rpc, "Type", "response")
-        requests += 1
-    rate = requests / (time.perf_counter() - began)
+    query: Record = {"Name": "get", "Payload": b"key"}
+    before, began = datagrams(), time.perf_counter()
+    if kind == "tag":
+        rate, requests, lost = paced(askers, owners[0], query | {"FilterTags": {"role": "^owner$"}}, seconds)
+    else:
+        names = [agents[-1].name] if kind == "named" else []
+        rate, requests, lost = in_turn(askers[0], owners, query | {"FilterNodes": names}, seconds)
 
     time.sleep(CALM)  # A broadcast goes on after the answer.
     packets = datagrams() - before - idle_rate * (time.perf_counter() - began)
+    for asker in askers:
+        asker.close()
     bench.kill_all()
-    return rate, packets / requests
+    return Figures(rate, lost / requests, packets / requests)
 
 
 def main() -> None:
@@ -100,6 +168,8 @@ def main() -> None:
     parser.add_argument("--old", help="the agent of an earlier version")
     parser.add_argument("--old-source", type=Path, help="the source tree of that version, for its library")
     parser.add_argument("--serf", default="serf", help="HashiCorp's agent; it is left out if it is missing")
+    parser.add_argument("--nats", default="nats-server", help="the broker; it is left out if it is missing")
+    parser.add_argument("--kinds", choices=KINDS, nargs="+", default=KINDS, help="the kinds of query (all)")
     parser.add_argument("--sizes", type=int, nargs="+", default=[12, 200], help="numbers of members (12 200)")
     parser.add_argument("--seconds", type=float, default=5, help="how long the client asks in each row (5)")
     parser.add_argument("--profile", choices=["release", "dev"], default="release", help="for the library")
@@ -111,20 +181,28 @@ def main() -> None:
     agent.KINDS.update({name: ["-wire=native"] for name in agents})
     if serf := shutil.which(options.serf):
         agents["serf"] = os.path.abspath(serf)
+    nats = shutil.which(options.nats) or shutil.which(options.nats, path="/usr/sbin")
 
-    def show(way: str, size: int, name: str, figures: tuple[float, float]) -> None:
-        print(f"| {way} | {size} | {name} | {figures[0]:.0f} | {figures[1]:.1f} |", flush=True)
+    def show(kind: str, way: str, size: int | str, name: str, figures: Figures) -> None:
+        packets = "" if figures.packets is None else f"{figures.packets:.1f}"
+        cells = f"{kind} | {way} | {size} | {name} | {figures.rate:.0f} | {figures.unanswered:.1%} | {packets}"
+        print(f"| {cells} |", flush=True)
 
     isolate()
-    print("| Through | Members | Version | Requests a second | Packets per request |\n|---|--:|---|--:|--:|")
+    print("| Query | Through | Members | Version | Answered a second | Unanswered | Packets per request |")
+    print("|---|---|--:|---|--:|--:|--:|")
     with scratch("swim-bench-") as directory:
         bench = Bench(agents, options, directory)
-        for size in options.sizes:
+        if nats and "named" in options.kinds:
+            show("named", "library", "", "NATS", through_nats(libraries["new"], nats, directory, options.seconds))
+        for kind, size in itertools.product(options.kinds, options.sizes):
+            if kind != "named" and size > min(options.sizes):
+                continue
             for name, program in libraries.items():
-                show("library", size, name, through_library(program, size, options.seconds))
+                show(kind, "library", size, name, through_library(program, kind, size, options.seconds))
             for name in agents:
-                if name != "serf" or size <= SERF_SIZE:
-                    show("RPC", size, name, through_rpc(bench, name, size, options.seconds))
+                if name != "serf" or (kind == "named" and size <= SERF_SIZE):
+                    show(kind, "RPC", size, name, through_rpc(bench, name, kind, size, options.seconds))
 
 
 if __name__ == "__main__":
