@@ -20,6 +20,9 @@ const NAMES: [&str; 3] = ["a", "b", "c"];
 #[derive(Default)]
 struct World {
     is_sending: Cell<bool>,
+    /// The events that were accepted, and those of them whose sender has run for another moment. An event of a process
+    /// that is killed at once is in no snapshot.
+    accepted: Cell<u64>,
     sent: Cell<u64>,
     stored: RefCell<BTreeMap<&'static str, Tally>>,
 }
@@ -48,6 +51,8 @@ async fn count(name: &'static str, world: Rc<World>, snapshot: PathBuf) {
         loop {
             pause(ms(500)).await;
             if world.is_sending.get() && cluster.user_event("tick", None, false).is_ok() {
+                world.accepted.update(|accepted| accepted + 1);
+                pause(ms(1)).await;
                 world.sent.update(|sent| sent + 1);
             }
         }
@@ -74,8 +79,13 @@ fn exact_tallies(seed: u64) -> usize {
     });
 
     let stored = world.stored.borrow();
+    assert_eq!(stored.len(), NAMES.len());
     for (name, Tally { count, missed, .. }) in stored.iter() {
-        assert_eq!(count + missed, world.sent.get(), "{name} has counted {count} with the seed {seed}: {schedule:?}");
+        let expected = world.sent.get()..=world.accepted.get();
+        assert!(
+            expected.contains(&(count + missed)),
+            "{name}: {count} and {missed} missed of {expected:?}: {schedule:?}"
+        );
     }
     stored.values().filter(|tally| tally.missed == 0).count()
 }
