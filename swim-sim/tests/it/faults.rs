@@ -203,6 +203,20 @@ fn a_shared_link_delays_a_stream_which_leaves_room_for_datagrams() {
 }
 
 #[test]
+fn handshakes_and_acks_pass_a_shared_link() {
+    let mut net = Net::new(1, 100);
+    let link = Fault::SharedLink(Bandwidth { rate: 1 << 30, queue: 1 << 30 });
+    let back = net.impose(Route::towards(at(0)), link);
+    assert!(net.dial(0, 1));
+    net.world.run_for(secs(5));
+    let offered = net.world.network_mut().usage(back).expect("it is in effect").bytes_offered;
+    assert_eq!(offered, 60 + 140 + 40, "the answer to the SYN, a segment and an ack");
+
+    net.impose(Route::out_of(at(2)), Fault::SharedLink(Bandwidth { rate: 1, queue: 1000 }));
+    assert!(!net.dial(2, 1), "the SYN needs a minute");
+}
+
+#[test]
 fn blocked_tcp_hangs_dials_and_stalls_streams_in_both_directions() {
     let mut net = Net::new(100, 1);
     assert!(net.dial(0, 1));
