@@ -58,6 +58,7 @@ pub const RULES: &[(&str, &str)] = &[
     ("event_at_least_once",     "a user event reaches all connected nodes"),
     ("news_at_once",            "on the native wire, events, queries and new tags reach all nodes within a second on a LAN"),
     ("news_despite_fault",      "on the native wire, events and queries get around a firewall or a small MTU"),
+    ("jam_ends",                "a narrow link is not full once its cluster has had time to recover"),
     ("paths_recover",           "no node reports a degraded path for long after the fault has ended"),
     ("repairs_end",             "nodes with the same state stop comparing it"),
     ("no_death_without_cause",  "no running member is declared failed unless there is a fault"),

@@ -189,8 +189,15 @@ impl Observers {
 impl Operator<'_> {
     /// Starts the traffic of a step, and lets it get going.
     pub(super) async fn start_traffic(&self, act: &Act) -> Checked {
-        let has_its_own =
-            matches!(act, Act::UnderLoad(_) | Act::Routine(_) | Act::Absence(..) | Act::Offline(_) | Act::Transfer(..));
+        let has_its_own = matches!(
+            act,
+            Act::UnderLoad(_)
+                | Act::Routine(_)
+                | Act::Absence(..)
+                | Act::Offline(_)
+                | Act::Transfer(..)
+                | Act::LongQueue(_)
+        );
         let Some(traffic) = self.script.traffic.filter(|_| !has_its_own) else { return Ok(()) };
         // Enough to keep a narrow border busy when it is back.
         let is_long_cut = matches!(act, Act::ZoneCut(time) if *time > GAP_WAIT);

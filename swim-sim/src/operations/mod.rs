@@ -21,6 +21,7 @@ mod delivery;
 mod everyday;
 mod ledger;
 mod load;
+mod long_queue;
 mod observer;
 mod operator;
 mod reader;

@@ -202,6 +202,7 @@ impl<'a> Operator<'a> {
             Act::Absence(place, absence) => self.absence(place, absence).await?,
             Act::Offline(place) => self.send_offline(place).await?,
             Act::Transfer(place, transfer) => self.transfer(place, transfer).await?,
+            Act::LongQueue(queue) => self.fill_long_queue(queue).await?,
             Act::Wait(time) => self.wait(time).await?,
             Act::ZoneCut(time) => {
                 self.cut(&self.zone(0), time);

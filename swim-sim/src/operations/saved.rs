@@ -55,7 +55,7 @@ fn json(part: &impl Serialize) -> String {
 /// The highest place, and the longest time, that an act names.
 fn extent(act: &Act) -> (usize, Duration) {
     match *act {
-        Act::ZoneCut(time) | Act::Wait(time) | Act::Step(Step::Roll(_, time, _)) => (0, time),
+        Act::ZoneCut(time) | Act::Wait(time) | Act::LongQueue(time) | Act::Step(Step::Roll(_, time, _)) => (0, time),
         Act::UnderLoad(Trouble::Outage(time)) => (0, time),
         Act::Routine(Routine::ZoneBlip | Routine::ZoneCut) => (0, Duration::ZERO),
         Act::Routine(Routine::Pause(place) | Routine::Restart(place) | Routine::Leave(place)) => {

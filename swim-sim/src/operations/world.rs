@@ -154,6 +154,8 @@ pub(super) enum Act {
     Offline(usize),
     /// The member in this place needs much data, and has a narrow link.
     Transfer(usize, Transfer),
+    /// The first zone, or half of a flat network, is behind a link whose queues hold this time. The link fails briefly.
+    LongQueue(Duration),
 }
 
 /// A fault of the network that overlaps with an act.
@@ -375,6 +377,10 @@ impl World {
         // It comes last, because its data would stretch the bounds of later acts.
         let transfer = transfer.filter(|_| members <= 12).map(|it| Act::Transfer(seed as usize % members, it));
         world.scenes.extend(transfer.map(|act| (act, None)));
+        let queue = dealer.deal("long-queue", &[None, None, None, None, Some(secs(2)), Some(secs(4))]);
+        // Guarantee 10 does not cover such queues with the TCP transport.
+        let queue = queue.filter(|_| world.setting.transport == Transports::Udp);
+        world.scenes.extend(queue.map(|queue| (Act::LongQueue(queue), None)));
         world.setting.is_reader_a_handler = dealer.deal("handler", &[false, true]);
         if EVERYDAY.contains(&dealer.scale) {
             world.make_everyday(rng);
