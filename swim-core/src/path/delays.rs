@@ -66,8 +66,10 @@ impl Delays {
     fn note_late(&mut self, now: Instant, peer: SocketAddr, rtt: Duration) {
         let was_late_before = |delay: &Delay| delay.late_since.is_some_and(|since| now - since >= LATE_FROM);
         let rtt = rtt.min(DELAY_MAX);
-        if self.by_peer.iter().any(|(other, delay)| *other != peer && was_late_before(delay)) {
-            self.shared = rtt;
+        let others = self.by_peer.iter().filter(|(other, delay)| **other != peer && was_late_before(delay));
+        if let Some(since) = others.filter_map(|(_, delay)| delay.late_since).min() {
+            // Two long pauses may end a moment apart, so a delay counts only for as long as it has been seen to stand.
+            self.shared = rtt.min(now - since);
         }
 
         let known = self.by_peer.get(&peer);
@@ -114,13 +116,14 @@ mod tests {
     #[test]
     fn only_late_answers_that_keep_arriving_lengthen_timeouts() {
         #[rustfmt::skip]
-        let table: [(&str, &[_], _); 9] = [
+        let table: [(&str, &[_], _); 10] = [
             ("a long path",           &[(5000, 1, 999), (6000, 2, 999)],                    [0, 0, 0]),
             ("a pause of the peer",   &[(5000, 1, 4000), (5999, 1, 2000)],                  [0, 0, 0]),
             ("our own pause",         &[(5000, 1, 4000), (5001, 2, 4000)],                  [0, 0, 0]),
             ("two pauses",            &[(5000, 1, 4000), (5100, 1, 1), (9000, 2, 3000)],    [0, 0, 0]),
             ("one peer's queue",      &[(5000, 1, 4000), (5500, 1, 4000), (6000, 1, 3000)], [6000, 0, 0]),
-            ("a shared queue",        &[(5000, 1, 4000), (6000, 2, 3000)],                  [0, 6000, 6000]),
+            ("a shared queue",        &[(5000, 1, 4000), (9000, 2, 3000)],                  [0, 6000, 6000]),
+            ("overlapping pauses",    &[(5000, 1, 4000), (6000, 2, 5000)],                  [0, 10_000, 2000]),
             ("a peer on our side",    &[(5000, 1, 4000), (5001, 3, 1), (6000, 2, 3000)],    [0, 6000, 0]),
             ("the queue has drained", &[(5000, 1, 4000), (6000, 1, 3000), (7000, 1, 10)],   [0, 0, 0]),
             ("the longest delay",     &[(50_000, 1, 40_000), (51_000, 1, 40_000)],          [20_000, 0, 0]),
@@ -133,7 +136,7 @@ mod tests {
     #[test]
     fn answers_expire() {
         let mut delays = after(&[(5000, 1, 4000), (5001, 3, 1), (6000, 2, 3000), (7000, 1, 2000)]);
-        for (now, expected) in [(25_000, [4000, 6000, 0]), (26_000, [4000; 3]), (27_000, [0; 3])] {
+        for (now, expected) in [(25_000, [4000, 6000, 0]), (26_000, [4000, 2000, 2000]), (27_000, [0; 3])] {
             delays.expire(at(now));
             assert_eq!(timeouts(&delays), expected, "at {now} ms");
         }

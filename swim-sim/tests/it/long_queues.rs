@@ -144,3 +144,24 @@ fn a_pause_is_no_reason_to_wait_longer_for_a_silent_host() {
         assert!(mean <= ms(limit), "{mean:?} after pauses of {paused:?}");
     }
 }
+
+/// Two pauses that end a second apart bring late answers as a queue does, but only for that second.
+#[test]
+#[ignore = "heavy"]
+fn overlapping_pauses_do_not_pass_for_a_full_link() {
+    let detection = |seed| {
+        let mut net = TestNet::lan(8, seed).converged();
+        net.pause("n2", secs(6));
+        net.pause("n3", ms(7200));
+        for _ in 0..75 {
+            net.user_event("n1", "tick", "");
+            net.run_for(ms(100));
+        }
+        net.power_off("n5");
+        let others = Vec::from_iter(net.names().into_iter().filter(|name| name != "n5"));
+        net.run_until(|net| others.iter().all(|it| net.status_at(it, "n5") == Some(Status::Failed)), secs(60))
+    };
+    let times = Vec::from_iter((0..48).map(detection));
+    println!("{times:.1?}");
+    assert!(times.iter().all(|time| *time < secs(9)), "{times:?}");
+}
