@@ -82,7 +82,7 @@ impl Delays {
 }
 
 /// An answer is late from this round trip on. A delay is standing if late answers arrive at least this far apart.
-const LATE_FROM: Duration = Duration::from_secs(1);
+pub(crate) const LATE_FROM: Duration = Duration::from_secs(1);
 /// The longest delay that timeouts follow. It allows for queues of 5 s in each direction.
 pub(crate) const DELAY_MAX: Duration = Duration::from_secs(10);
 /// For how long an answer counts. A full link may let none pass for more than a round trip.

@@ -66,7 +66,7 @@ fn a_busy_peer_is_dialled_again_with_the_same_packets() {
         assert!(data.starts_with(b"hello") && data.ends_with(b"packet"));
         assert_eq!(scene.1.end(&mut scene.0.cx(), id, End::Reset), None);
         if let Some(waiting) = scene.1.choose(address(2)) {
-            scene.1.on_timeout(&mut scene.0.cx(), waiting);
+            scene.1.on_timeout(&mut scene.0.cx(), waiting, Duration::ZERO);
         }
     }
     assert_eq!(scene.send(address(2), b"packet"), None);

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use swim_core::{Query, Status};
+use swim_core::{Query, Status, Transport};
 use swim_sim::network::{Bandwidth, Fault, FaultId, Route};
 use swim_sim::plan::NetworkPlan;
 use swim_sim::{Latency, TestNet, for_seeds, ms, secs};
@@ -16,9 +16,10 @@ struct Scene {
 
 impl Scene {
     /// The link carries `rate` bytes a second in each direction, and queues them for so many seconds.
-    fn new(members: usize, seed: u64, has_zones: bool, rate: u64, queue: u64) -> Self {
+    fn new(members: usize, seed: u64, transport: Transport, has_zones: bool, rate: u64, queue: u64) -> Self {
         let mut net = TestNet::tuned(members, seed, move |config| {
             let number: usize = config.name.to_string()[1..].parse().expect("the names are numbered");
+            config.transport = transport;
             config.zone = has_zones.then(|| format!("zone-{}", (number - 1) * 2 / members));
         })
         .converged();
@@ -58,27 +59,30 @@ impl Scene {
 
 /// Keys and Ethernet make the packets of real agents 60 % longer than these, so 80 kbit/s stand for 128.
 const RATE: u64 = 10_000;
+/// Each transport, with and without zones.
+const CASES: [(Transport, bool); 4] =
+    [(Transport::Udp, true), (Transport::Udp, false), (Transport::Tcp, true), (Transport::Tcp, false)];
 
 #[test]
 fn an_outage_does_not_jam_a_link_with_long_queues() {
-    for has_zones in [true, false] {
-        Scene::new(20, 0, has_zones, RATE, 2).recovers_within(secs(30));
+    for (transport, has_zones) in CASES {
+        Scene::new(20, 0, transport, has_zones, RATE, 2).recovers_within(secs(30));
     }
 }
 
 #[test]
 #[ignore = "heavy"]
 fn queues_of_four_seconds_clear_as_well() {
-    for has_zones in [true, false] {
-        for_seeds(0..4, |seed| Scene::new(20, seed, has_zones, RATE, 4).recovers_within(secs(40)));
+    for (transport, has_zones) in CASES {
+        for_seeds(0..4, |seed| Scene::new(20, seed, transport, has_zones, RATE, 4).recovers_within(secs(40)));
     }
 }
 
 #[test]
 #[ignore = "heavy"]
 fn a_hundred_members_do_not_jam_two_megabits() {
-    for has_zones in [true, false] {
-        Scene::new(100, 0, has_zones, 250_000, 2).recovers_within(secs(40));
+    for (transport, has_zones) in CASES {
+        Scene::new(100, 0, transport, has_zones, 250_000, 2).recovers_within(secs(40));
     }
 }
 
