@@ -378,8 +378,6 @@ impl World {
         let transfer = transfer.filter(|_| members <= 12).map(|it| Act::Transfer(seed as usize % members, it));
         world.scenes.extend(transfer.map(|act| (act, None)));
         let queue = dealer.deal("long-queue", &[None, None, None, None, Some(secs(2)), Some(secs(4))]);
-        // Guarantee 10 does not cover such queues with the TCP transport.
-        let queue = queue.filter(|_| world.setting.transport == Transports::Udp);
         world.scenes.extend(queue.map(|queue| (Act::LongQueue(queue), None)));
         world.setting.is_reader_a_handler = dealer.deal("handler", &[false, true]);
         if EVERYDAY.contains(&dealer.scale) {
