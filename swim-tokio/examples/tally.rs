@@ -1,4 +1,5 @@
-//! Counts the user events of a cluster exactly, however often a member is killed. Each line on standard input sends one.
+//! Counts the user events of a cluster exactly, however often a member is killed. Each line on standard input sends
+//! one.
 //!
 //! In two terminals:
 //!
