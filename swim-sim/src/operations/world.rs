@@ -214,8 +214,6 @@ impl World {
     #[must_use]
     pub fn without_tcp(mut self) -> Self {
         self.setting.transport = Transports::UdpOnly;
-        // Guarantee 10 does not cover long queues with this transport.
-        self.scenes.retain(|(act, _)| !matches!(act, Act::LongQueue(_)));
         for (_, obstacle) in &mut self.scenes {
             // That would be a partition, and not a fault that the members can work around.
             obstacle.take_if(|obstacle| *obstacle == Obstacle::UdpBlocked);
