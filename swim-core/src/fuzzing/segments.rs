@@ -210,7 +210,7 @@ impl Run {
     fn transmit(&mut self) {
         for (index, Host { segments, timers }) in self.hosts.iter_mut().enumerate() {
             let mut bytes = Vec::new();
-            while let Some(destination) = segments.poll_transmit(self.now, timers, &mut bytes) {
+            while let Some(destination) = segments.poll_transmit(self.now, timers, |_| Duration::ZERO, &mut bytes) {
                 assert!(Segment::read(&bytes).is_ok());
                 match ADDRESSES.iter().position(|address| *address == destination) {
                     Some(to) => self.under_way.push(Datagram { from: ADDRESSES[index], to, bytes: bytes.clone() }),

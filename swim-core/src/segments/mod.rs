@@ -30,6 +30,7 @@ mod tokens;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::net::SocketAddr;
+use core::time::Duration;
 
 use self::receiver::Receiver;
 use self::sender::Sender;
@@ -178,10 +179,18 @@ impl Segments {
         self.ready.insert(id);
     }
 
-    /// Writes the next segment into `buf`, and returns its destination.
-    pub(crate) fn poll_transmit(&mut self, now: Instant, timers: &mut Timers, buf: &mut Vec<u8>) -> Option<SocketAddr> {
+    /// Writes the next segment into `buf`, and returns its destination. `queue_timeout` is the shortest time to wait
+    /// for an answer of a peer, because of long queues.
+    pub(crate) fn poll_transmit(
+        &mut self,
+        now: Instant,
+        timers: &mut Timers,
+        queue_timeout: impl Fn(SocketAddr) -> Duration,
+        buf: &mut Vec<u8>,
+    ) -> Option<SocketAddr> {
         while let Some(&id) = self.ready.first() {
             let connection = self.connections.get_mut(&id).expect("only open connections are ready");
+            connection.sender.queue_timeout = queue_timeout(connection.peer);
             if connection.write_next(now, buf) {
                 return Some(connection.peer);
             }

@@ -25,6 +25,9 @@ pub(super) struct Sender {
     last_loss: Instant,
     /// The number of such losses since the round trip was last measured.
     losses: u32,
+    /// The shortest timeout, if the peer's answers wait in long queues. A new connection cannot measure that itself,
+    /// because it repeats each segment long before the ack arrives.
+    pub(super) queue_timeout: Duration,
 }
 
 #[derive(Debug, Default)]
@@ -55,6 +58,7 @@ impl Sender {
             rtt: RttEstimator::new(),
             last_loss: Instant::ZERO,
             losses: 0,
+            queue_timeout: Duration::ZERO,
         }
     }
 
@@ -173,7 +177,7 @@ impl Sender {
     /// stream has a deadline.
     fn timeout(&self) -> Duration {
         let first = self.rtt.rto().map_or(TIMEOUT_UNMEASURED, |rto| rto + HANDLING_TIME);
-        Backoff::doubling(first, first.max(BACKOFF_MAX)).pause(self.losses / 2)
+        Backoff::doubling(first, first.max(BACKOFF_MAX)).pause(self.losses / 2).max(self.queue_timeout)
     }
 }
 
@@ -299,6 +303,13 @@ mod tests {
             due
         });
         assert_eq!(times, [0, 100, 200, 400, 600, 1000, 1400, 2200, 3000, 4600, 6200, 8200, 10_200].map(at));
+    }
+
+    #[test]
+    fn no_segment_is_repeated_while_it_may_wait_in_long_queues() {
+        let mut sender = Sender { queue_timeout: Duration::from_secs(8), ..with_segments(2) };
+        assert_eq!(polled(&mut sender, 0), [1, 2]);
+        assert_eq!(sender.deadline(), Some(at(8000)));
     }
 
     #[test]

@@ -38,8 +38,10 @@ impl Acceptor {
 
     fn sent(&mut self) -> Vec<Vec<u8>> {
         let mut buf = Vec::new();
-        core::iter::from_fn(|| self.segments.poll_transmit(NOW, &mut self.timers, &mut buf).map(|_| buf.clone()))
-            .collect()
+        core::iter::from_fn(|| {
+            self.segments.poll_transmit(NOW, &mut self.timers, |_| Duration::ZERO, &mut buf).map(|_| buf.clone())
+        })
+        .collect()
     }
 
     /// Asks for a token from address 2, and returns the first segment of a request with that token.

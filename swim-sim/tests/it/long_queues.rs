@@ -60,8 +60,14 @@ impl Scene {
 /// Keys and Ethernet make the packets of real agents 60 % longer than these, so 80 kbit/s stand for 128.
 const RATE: u64 = 10_000;
 /// Each transport, with and without zones.
-const CASES: [(Transport, bool); 4] =
-    [(Transport::Udp, true), (Transport::Udp, false), (Transport::Tcp, true), (Transport::Tcp, false)];
+const CASES: [(Transport, bool); 6] = [
+    (Transport::Udp, true),
+    (Transport::Udp, false),
+    (Transport::Tcp, true),
+    (Transport::Tcp, false),
+    (Transport::UdpOnly, true),
+    (Transport::UdpOnly, false),
+];
 
 #[test]
 fn an_outage_does_not_jam_a_link_with_long_queues() {

@@ -74,7 +74,9 @@ impl Node {
     pub(in crate::node) fn transmit_segment(&mut self, now: Instant, buf: &mut Vec<u8>) -> Option<Transmit> {
         // The last packets may have gone into a tunnel, or have caused a dial. The driver will not ask again.
         self.settle(now);
-        let destination = self.segments.as_mut()?.poll_transmit(now, &mut self.core.timers, buf)?;
+        let Self { segments, core, .. } = self;
+        let queue_timeout = |peer| core.swim.dissemination.queue_timeout(peer);
+        let destination = segments.as_mut()?.poll_transmit(now, &mut core.timers, queue_timeout, buf)?;
         Some(Transmit { destination })
     }
 
