@@ -86,7 +86,7 @@ impl Window {
     }
 }
 
-const PACKETS_INITIAL: u8 = 16;
+pub(crate) const PACKETS_INITIAL: u8 = 16;
 /// So many fit into the queue of a tunnel.
 const PACKETS_MAX: u8 = 160;
 /// Beyond the initial window, a path gets one packet for each such part of its round trip.

@@ -54,6 +54,15 @@ fn a_request_costs_a_few_packets_and_one_round_trip() {
     assert!(packets <= 4 && time <= STEP * 6, "{packets} packets, {time:?}");
 }
 
+/// On such a short path, the window of the tree fills up before a delayed ack leaves.
+#[test]
+fn consecutive_requests_do_not_wait_for_delayed_acks() {
+    let mut net = cluster(3, SEED, Codec::Native);
+    net.set_latency(Latency::Constant(STEP / 4));
+    let slowest = (0..200).map(|_| request(&mut net, "n1", "n2")).max();
+    assert_eq!(slowest, Some(STEP));
+}
+
 /// If the pair advanced its clock, it would take the queries of the others for old ones.
 #[test]
 fn a_busy_pair_costs_the_others_no_answer() {
