@@ -1,4 +1,4 @@
-//! What the shrinking of plans, scripts and schedules has in common.
+//! What the shrinking of scenarios and schedules has in common.
 
 use core::any::Any;
 

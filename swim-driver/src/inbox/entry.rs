@@ -38,7 +38,8 @@ impl Entry {
         Self { order, body: Body::Missed(count), origin }
     }
 
-    pub(crate) fn into_event(self) -> (Event, Option<EventOrigin>) {
+    /// The event as a reader gets it.
+    pub fn into_event(self) -> (Event, Option<EventOrigin>) {
         let event = match self.body {
             Body::User { ltime, name, payload, coalesce } => Event::User { ltime, name, payload, coalesce },
             Body::Missed(count) => Event::Missed { count },

@@ -1,7 +1,7 @@
-//! The program `swim-sim`, one subcommand per file. `swarm.rs` searches for failures, `replay/` shows members'
-//! recordings, `run.rs` runs experiments, `report.rs` turns their results into a page, `convergence.rs` plots how fast
-//! gossip reaches all members, and `bench.rs` measures the simulator's speed. `networks.rs` runs chosen rows of
-//! the experiment of that name.
+//! The program `swim-sim`, one subcommand per file. `swarm.rs` searches for failures, `draw.rs` prints a scenario, and
+//! `judge.rs` applies the rules to a history. `replay/` shows members' recordings, `run.rs` runs experiments,
+//! `report.rs` turns their results into a page, `convergence.rs` plots how fast gossip reaches all members, and
+//! `bench.rs` measures the simulator's speed. `networks.rs` runs chosen rows of the experiment of that name.
 
 /// Like `println!`, but does not panic if the output has been closed, as by `head`.
 macro_rules! say {
@@ -9,19 +9,22 @@ macro_rules! say {
 }
 
 mod bench;
-mod case;
 mod convergence;
+mod draw;
+mod judge;
 mod networks;
 mod replay;
 mod report;
 mod run;
 mod swarm;
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
+use swim_sim::rules::RULES;
 
 /// Simulate whole swim clusters in virtual time.
 #[derive(Debug, Parser)]
@@ -35,6 +38,8 @@ struct Cli {
 enum Command {
     Bench(bench::Args),
     Convergence(convergence::Convergence),
+    Draw(draw::Args),
+    Judge(judge::Args),
     Networks(networks::Networks),
     Report(report::Report),
     Run(run::Run),
@@ -47,6 +52,8 @@ pub(crate) fn run() -> ExitCode {
     let done = match Cli::parse().command {
         Command::Bench(args) => Ok(bench::run(&args)),
         Command::Convergence(convergence) => convergence.run(),
+        Command::Draw(args) => Ok(draw::run(&args)),
+        Command::Judge(args) => Ok(judge::run(&args)),
         Command::Networks(networks) => networks.run(),
         Command::Report(report) => report.run(),
         Command::Run(run) => run.run(),
@@ -66,6 +73,17 @@ fn write_line(text: core::fmt::Arguments<'_>) {
         eprintln!("swim-sim: cannot write: {error}");
         std::process::exit(2);
     }
+}
+
+/// Ends a command whose input is wrong.
+fn refuse(why: &str) -> ExitCode {
+    eprintln!("swim-sim: {why}");
+    ExitCode::from(2)
+}
+
+fn say_applied(applied: &BTreeMap<&str, u64>) {
+    say!("how often each rule has applied:");
+    RULES.iter().for_each(|rule| say!("  {rule:18}{:10}", applied.get(rule).unwrap_or(&0)));
 }
 
 /// The reason why a command failed.
@@ -94,7 +112,7 @@ mod tests {
             let text = fs::read_to_string(&path).expect("it is readable").replace("\\\n", " ");
             for line in text.lines().filter(|line| line.starts_with("swim-sim ") && !line.contains(" = ")) {
                 let words = shlex::split(line).expect("all quotes are closed");
-                if let Err(error) = Cli::try_parse_from(words) {
+                if let Err(error) = Cli::try_parse_from(words.iter().take_while(|word| *word != ">")) {
                     panic!("{}: {line}\n{error}", path.display());
                 }
                 count += 1;

@@ -1,4 +1,4 @@
-//! `swim-sim swarm`: makes a case from each seed, and runs it with all its checkers, on several threads.
+//! `swim-sim swarm`: draws a scenario from each seed, and plays it with all rules, on several threads.
 
 use core::num::NonZeroUsize;
 use core::ops::Range;
@@ -12,14 +12,15 @@ use std::thread;
 use std::time::Instant;
 
 use clap::Args as ClapArgs;
-use swim_sim::operations::{Broken, Script, World};
-use swim_sim::plan::{NetworkPlan, Plan};
+use swim_sim::players::{Played, Player, programs};
+use swim_sim::rules::Broken;
+use swim_sim::scenario::{Mode, Scenario, Size, coverage};
 
-use super::case::{Case, Findings};
+use super::{refuse, say_applied};
 
 /// Search for a seed whose faults make the nodes break a rule
 ///
-/// Shrinks the failing plan of faults and prints it as a test.
+/// Shrinks the failing scenario and prints it.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct Args {
     /// Range of seeds to run, excluding the end.
@@ -28,13 +29,14 @@ pub(crate) struct Args {
     /// Run a single seed instead of a range.
     #[arg(long, conflicts_with = "seeds")]
     seed: Option<u64>,
-    /// Run the fault plan or world in this JSON file, instead of generating plans from seeds.
+    /// Play the scenario in this JSON file, instead of drawing scenarios from seeds. Bare nodes play it, or programs
+    /// with --worlds or --operations.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "seed"])]
     plan: Option<std::path::PathBuf>,
     /// Simulate operational events, such as restarts and moves, and check the guarantees that programs rely on.
-    #[arg(long, conflicts_with_all = ["plan", "nodes"])]
+    #[arg(long, conflicts_with = "nodes")]
     operations: bool,
-    /// Add firewalls, small MTUs, rate limits, narrow links and address translation to the plans.
+    /// Add firewalls, small MTUs, rate limits, narrow links and address translation to the scenarios.
     #[arg(long, conflicts_with = "operations")]
     networks: bool,
     /// Simulate operational events in a random world. The seed chooses the transports, zones, loss, load and network
@@ -44,6 +46,9 @@ pub(crate) struct Args {
     /// Use the udp-only transport for all members of each world. Seeds never choose this transport.
     #[arg(long, requires = "worlds", conflicts_with = "plan")]
     udp_only: bool,
+    /// Simulate the rounds of faults that .ci/chaos inflicts on real agents, as far as programs support them.
+    #[arg(long, conflicts_with_all = ["nodes", "operations", "networks", "worlds"])]
+    chaos: bool,
     /// Ignore the known failures in this file. Each line lists a seed and the rules that its world breaks.
     #[arg(long, value_name = "FILE", requires = "worlds", value_parser = read_known)]
     known: Option<BTreeSet<(u64, String)>>,
@@ -53,13 +58,13 @@ pub(crate) struct Args {
     /// Stop after this many seconds, even if seeds remain.
     #[arg(long, value_name = "SECONDS")]
     time: Option<u64>,
-    /// Number of nodes in every plan. By default, the seed chooses the number.
+    /// Number of nodes in every scenario. By default, the seed chooses the number.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1000))]
     nodes: Option<u32>,
-    /// Print each plan before running it.
+    /// Print each scenario before running it.
     #[arg(long)]
     show: bool,
-    /// Maximum number of runs to spend on shrinking a failing plan.
+    /// Maximum number of runs to spend on shrinking a failing scenario.
     #[arg(long, default_value_t = 300)]
     shrink: u32,
     /// Keep running until this many seeds have failed.
@@ -72,69 +77,75 @@ impl Args {
         self.seed.map_or(self.seeds.end - self.seeds.start, |_| 1)
     }
 
-    fn plan_of(&self, seed: u64) -> Case {
-        match (self.networks, self.nodes) {
-            _ if self.udp_only => Case::World(World::generate(seed).without_tcp()),
-            _ if self.worlds => Case::World(World::generate(seed)),
-            _ if self.operations => Case::Script(Script::generate(seed)),
-            (false, None) => Case::Plain(Plan::generate(seed)),
-            (false, Some(nodes)) => Case::Plain(Plan::generate_for(seed, nodes)),
-            (true, None) => Case::Network(NetworkPlan::generate(seed)),
-            (true, Some(nodes)) => Case::Network(NetworkPlan::generate_for(seed, nodes)),
-        }
+    /// The preset, and the flags that choose it.
+    fn mode(&self) -> (Mode, &'static str) {
+        let modes = [
+            (self.udp_only, Mode::UdpOnly, " --worlds --udp-only"),
+            (self.worlds, Mode::Worlds, " --worlds"),
+            (self.operations, Mode::Operations, " --operations"),
+            (self.networks, Mode::Networks, " --networks"),
+            (self.chaos, Mode::Chaos, " --chaos"),
+        ];
+        modes.into_iter().find(|(is_on, ..)| *is_on).map_or((Mode::Faults, ""), |(_, mode, flags)| (mode, flags))
+    }
+
+    /// Programs stand in for real agents.
+    fn player(&self) -> Player {
+        if self.mode().0.player() == Player::Nodes { Player::Nodes } else { Player::Programs }
+    }
+
+    fn draw(&self, seed: u64) -> Scenario {
+        self.mode().0.draw_sized(seed, Size { nodes: self.nodes, minutes: None }).for_player(self.player())
     }
 }
 
 pub(crate) fn run(args: &Args) -> ExitCode {
     if let Some(path) = &args.plan {
-        let text = match std::fs::read_to_string(path) {
-            Ok(text) => text,
-            Err(error) => return refuse(&format!("cannot read {}: {error}", path.display())),
-        };
-        let plan = if args.worlds {
-            text.parse().map(|it| (0, Case::World(it)))
-        } else if args.networks {
-            text.parse().map(|it: NetworkPlan| (it.plan().seed, Case::Network(it)))
-        } else {
-            text.parse().map(|it: Plan| (it.seed, Case::Plain(it)))
-        };
-        return match plan {
-            Ok((seed, plan)) => alone(args, seed, plan),
-            Err(error) => refuse(&format!("{}: {error}", path.display())),
+        return match std::fs::read_to_string(path).map(|text| text.parse()) {
+            Ok(Ok(scenario)) => alone(args, &scenario),
+            Ok(Err(error)) => refuse(&format!("{}: {error}", path.display())),
+            Err(error) => refuse(&format!("cannot read {}: {error}", path.display())),
         };
     }
-    match args.seed.filter(|_| !args.operations && !args.worlds) {
-        Some(seed) => alone(args, seed, args.plan_of(seed)),
+    match args.seed.filter(|_| args.player() == Player::Nodes) {
+        Some(seed) => alone(args, &args.draw(seed)),
         None => swarm(args),
     }
 }
 
-fn refuse(why: &str) -> ExitCode {
-    eprintln!("swim-sim: {why}");
-    ExitCode::from(2)
-}
-
-/// Runs a single plan twice and prints the result in detail.
-fn alone(args: &Args, seed: u64, plan: Case) -> ExitCode {
+/// Plays a single scenario and prints the result in detail.
+fn alone(args: &Args, scenario: &Scenario) -> ExitCode {
     if args.show {
-        plan.show();
+        say!("{}", scenario.to_json());
     }
     let began = Instant::now();
-    match plan.run(true) {
-        Ok(Findings { outcome: Some(outcome), .. }) => {
-            say!("seed {seed}: all rules hold, twice, in {:.2?}; {outcome:?}", began.elapsed());
-            ExitCode::SUCCESS
-        }
-        Ok(Findings { violation: None, broken, late, .. }) if broken.is_empty() => {
-            late.iter().flatten().for_each(|late| say!("late: {late}"));
-            say!("all rules hold, in {:.2?}", began.elapsed());
-            ExitCode::SUCCESS
-        }
-        Ok(findings) => {
-            plan.tell(&findings, args.shrink);
-            ExitCode::FAILURE
-        }
-        Err(error) => refuse(&error.to_string()),
+    let Played { report, outcome } = match args.player().play_twice(scenario) {
+        Ok(played) => played,
+        Err(error) => return refuse(&error.to_string()),
+    };
+    if !report.broken.is_empty() {
+        tell(args, scenario, &report.broken);
+        return ExitCode::FAILURE;
+    }
+    report.late.iter().for_each(|late| say!("late: {late}"));
+    match outcome {
+        Some(outcome) => say!("seed {}: all rules hold, twice, in {:.2?}; {outcome:?}", scenario.seed, began.elapsed()),
+        None => say!("all rules hold, in {:.2?}", began.elapsed()),
+    }
+    ExitCode::SUCCESS
+}
+
+/// Prints the broken rules, and a shorter scenario that breaks the first.
+fn tell(args: &Args, scenario: &Scenario, broken: &[Broken]) {
+    broken.iter().for_each(|broken| say!("{broken}"));
+    std::panic::set_hook(Box::new(|_| {}));
+    let shrunk = scenario.shrink(args.player(), &broken[0], args.shrink);
+    let [left, all] = [&shrunk.scenario, scenario].map(|it| it.steps.len() + it.scenes.len());
+    say!("shrinking took {} runs and left {left} of {all} steps and scenes:\n", shrunk.runs);
+    if args.player() == Player::Nodes {
+        say!("{}", shrunk.scenario.to_test(&shrunk.broken));
+    } else {
+        say!("{}\nfor `swim-sim swarm --worlds --plan FILE`:\n{}", shrunk.broken, shrunk.scenario.to_json());
     }
 }
 
@@ -164,14 +175,10 @@ fn swarm(args: &Args) -> ExitCode {
     }
     let mut failures = tally.failures;
     failures.sort_by_key(|(seed, _)| *seed);
-    for (seed, findings) in &failures {
+    for (seed, broken) in &failures {
         let nodes = args.nodes.map_or_else(String::new, |nodes| format!(" --nodes {nodes}"));
-        let kinds = [(args.networks, " --networks"), (args.operations, " --operations"), (args.worlds, " --worlds")];
-        let kind = kinds.iter().find(|(is_on, _)| *is_on).map_or("", |(_, flag)| flag);
-        let transport = if args.udp_only { " --udp-only" } else { "" };
-        say!("\nseed {seed} breaks a rule; `swim-sim swarm{kind}{transport} --seed {seed}{nodes}` repeats it");
-        std::panic::set_hook(Box::new(|_| {}));
-        args.plan_of(*seed).tell(findings, args.shrink);
+        say!("\nseed {seed} breaks a rule; `swim-sim swarm{} --seed {seed}{nodes}` repeats it", args.mode().1);
+        tell(args, &args.draw(*seed), broken);
     }
     ExitCode::FAILURE
 }
@@ -196,7 +203,7 @@ struct Tally {
     /// How many worlds may be late, and what those that were have missed, by seed.
     may_be_late: usize,
     late: BTreeMap<u64, Vec<Broken>>,
-    failures: Vec<(u64, Findings)>,
+    failures: Vec<(u64, Vec<Broken>)>,
 }
 
 impl Tally {
@@ -210,7 +217,7 @@ impl Tally {
 
     fn print(&self, args: &Args, took: Duration) {
         let done = self.done.len();
-        if args.operations || args.worlds {
+        if args.player() == Player::Programs {
             say!("{done} seeds in {took:.1?}");
         } else {
             let (hours, Self { datagrams, slowest: (time, seed), .. }) = (self.virtual_time.as_secs() / 3600, self);
@@ -222,14 +229,15 @@ impl Tally {
             say!("a quiet node sent at most {} bytes a second (seed {})", self.quiet.0, self.quiet.1);
         }
         if args.worlds && !args.udp_only {
-            let pairs = World::coverage(self.done.iter().copied());
+            let pairs = coverage(self.done.iter().copied());
             let lacking: Vec<_> = pairs.iter().filter(|(_, is_covered)| !**is_covered).collect();
             say!("{} of {} pairs of values are covered", pairs.len() - lacking.len(), pairs.len());
             lacking.iter().take(PAIRS_SHOWN).for_each(|(pair, _)| say!("  not {pair}"));
         }
+        if args.worlds || args.chaos {
+            say_applied(&self.applied);
+        }
         if args.worlds {
-            say!("how often each rule has applied:");
-            World::rules().for_each(|rule| say!("  {rule:18}{:10}", self.applied.get(rule).unwrap_or(&0)));
             let (late, all, allowed) = (self.late.len(), self.may_be_late, self.late_max());
             say!("{late} of {all} worlds with a narrow link or steady loss are late (allowed: {allowed})");
             for (seed, misses) in &self.late {
@@ -248,38 +256,40 @@ impl Swarm {
                 return;
             }
             let seed = args.seed.unwrap_or(args.seeds.start + index);
-            let plan = args.plan_of(seed);
+            let scenario = args.draw(seed);
             if args.show {
-                plan.show();
+                say!("{}", scenario.to_json());
             }
+            let play = if seed.is_multiple_of(TWICE_EVERY) { Player::play_twice } else { Player::play };
             let began = Instant::now();
-            let findings = plan.run(seed.is_multiple_of(TWICE_EVERY)).expect("generated plans can be run");
-            self.note(args, seed, began.elapsed(), findings);
+            let played = play(args.player(), &scenario).expect("drawn scenarios can be played");
+            self.note(args, &scenario, began.elapsed(), played);
         }
     }
 
-    fn note(&self, args: &Args, seed: u64, took: Duration, mut findings: Findings) {
+    fn note(&self, args: &Args, scenario: &Scenario, took: Duration, Played { mut report, outcome }: Played) {
+        let seed = scenario.seed;
         let mut tally = self.tally.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         tally.done.push(seed);
         tally.slowest = tally.slowest.max((took, seed));
-        if let Some(outcome) = &findings.outcome {
+        if let Some(outcome) = outcome {
             tally.virtual_time += outcome.lasted;
             tally.datagrams += outcome.datagrams;
             tally.settled = tally.settled.max((outcome.settled_in, seed));
             tally.quiet = tally.quiet.max((outcome.quiet_rate, seed));
         }
-        findings.applied.iter().for_each(|(rule, count)| *tally.applied.entry(rule).or_default() += count);
-        if let Some(late) = findings.late.take() {
+        report.applied.iter().for_each(|(rule, count)| *tally.applied.entry(rule).or_default() += count);
+        if programs::may_be_late(scenario) {
             tally.may_be_late += 1;
-            if !late.is_empty() {
-                tally.late.insert(seed, late);
-            }
+        }
+        if !report.late.is_empty() {
+            tally.late.insert(seed, report.late);
         }
         if let Some(known) = &args.known {
-            tally.known += findings.broken.extract_if(.., |it| known.contains(&(seed, it.rule.to_owned()))).count();
+            tally.known += report.broken.extract_if(.., |it| known.contains(&(seed, it.rule.to_owned()))).count();
         }
-        if findings.violation.is_some() || !findings.broken.is_empty() {
-            tally.failures.push((seed, findings));
+        if !report.broken.is_empty() {
+            tally.failures.push((seed, report.broken));
         }
         if tally.failures.len() >= args.failures.max(1) as usize {
             self.stopped.store(true, Ordering::Relaxed);

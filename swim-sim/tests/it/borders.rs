@@ -147,7 +147,7 @@ fn a_short_outage_does_not_jam_a_border() {
 
 /// Each member has to learn that each of the other zone's senders has dropped its events.
 #[test]
-#[ignore = "links: simulates 100 members under load"]
+#[ignore = "long: simulates 100 members under load"]
 fn an_outage_beyond_the_retention_does_not_jam_a_border() {
     for transport in [Transport::Udp, Transport::Tcp] {
         let (outage, retention) = (secs(60), Some(200_000));
@@ -157,7 +157,7 @@ fn an_outage_beyond_the_retention_does_not_jam_a_border() {
 }
 
 #[test]
-#[ignore = "links: simulates 48 clusters under load"]
+#[ignore = "long: simulates 48 clusters under load"]
 fn every_border_of_the_sweep_recovers() {
     assert_eq!(sweep().filter(|case| !case.holds(77, case.limit())).count(), 0);
 }

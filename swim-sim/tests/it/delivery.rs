@@ -6,9 +6,11 @@ use core::time::Duration;
 
 use swim_core::{Codec, Config, Event, Status, UserEvent};
 use swim_sim::network::{Bandwidth, Fault, Route};
-use swim_sim::operations::{self, Script, Step, Traffic};
-use swim_sim::plan::NetworkPlan;
+use swim_sim::players::Player;
+use swim_sim::scenario::{Mode, Outage, Scene, Traffic};
 use swim_sim::{TestNet, for_seeds, ms, secs};
+
+use crate::worlds::broken;
 
 /// Five members that keep a snapshot.
 pub(crate) fn five(seed: u64, tune: impl Fn(&mut Config) + 'static) -> TestNet {
@@ -365,8 +367,9 @@ fn an_event_that_is_too_long_for_a_packet_keeps_its_place() {
 #[test]
 #[ignore = "heavy"]
 fn what_the_swarm_has_found() {
-    assert_eq!(Script::generate(3529).run(), Ok(()));
-    NetworkPlan::generate(1019).run().unwrap_or_else(|failure| panic!("{failure}"));
+    for (mode, seed) in [(Mode::Operations, 3529), (Mode::Networks, 1019)] {
+        assert_eq!(broken(mode.player(), &mode.draw(seed)), [], "{mode:?}");
+    }
 }
 
 #[test]
@@ -374,9 +377,10 @@ fn what_the_swarm_has_found() {
 fn programs_get_each_event_or_a_report_through_outages() {
     for is_forgetful in [false, true] {
         for_seeds(0..3, |seed| {
-            let traffic = Some(Traffic { every: ms(20), count: 3000, is_forgetful });
-            let steps = vec![Step::Outage(3, operations::Fault::Cut, secs(50), None)];
-            assert_eq!(Script { traffic, steps, ..Script::generate(seed) }.run(), Ok(()));
+            let mut scenario = Mode::Operations.draw(seed);
+            scenario.setting.traffic = Some(Traffic { every: ms(20), count: 3000, is_forgetful });
+            scenario.scenes = vec![(Scene::Outage(3, Outage::Cut, secs(50), None), None)];
+            assert_eq!(broken(Player::Programs, &scenario), []);
         });
     }
 }

@@ -184,7 +184,7 @@ fn a_machine_whose_clocks_all_stood_still_is_not_said_to_have_run() {
 }
 
 #[test]
-#[ignore = "causes: takes minutes"]
+#[ignore = "slow: takes minutes"]
 fn no_cause_is_wrong_in_a_thousand() {
     let first = std::env::var("SEED").map_or(0, |seed| seed.parse().unwrap());
     explain(first..first + 1080, 2);
@@ -192,7 +192,7 @@ fn no_cause_is_wrong_in_a_thousand() {
 
 /// A part of the evidence makes a partition look like other faults.
 #[test]
-#[ignore = "causes: takes minutes"]
+#[ignore = "slow: takes minutes"]
 fn no_cause_is_wrong_in_any_view_of_a_partition() {
     let first = std::env::var("SEED").map_or(0, |seed| seed.parse().unwrap());
     explain((first..first + 2160).filter(|seed| FAULTS[*seed as usize % 12] == "partition"), 20);

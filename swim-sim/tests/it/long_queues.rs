@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use swim_core::{Query, Status, Transport};
 use swim_sim::network::{Bandwidth, Fault, FaultId, Route};
-use swim_sim::plan::NetworkPlan;
+use swim_sim::players::Player;
 use swim_sim::{Latency, TestNet, for_seeds, ms, secs};
 
 /// An idle cluster, and the link between its halves.
@@ -115,16 +115,15 @@ fn a_slow_path_is_tested_seldom_but_in_the_end() {
 #[test]
 #[ignore = "heavy"]
 fn a_plan_finds_a_link_that_stays_full() {
-    let plan = |rate: u64| {
+    let broken = |rate: u64| {
         let text = format!(
-            r#"{{ "plan": {{ "seed": 7, "nodes": 8, "steps": [] }}, "network": [{{ "at": 1000, "lasts": 60000,
+            r#"{{ "seed": 7, "nodes": 8, "steps": [{{ "at": 1000, "lasts": 60000,
                 "what": {{ "Border": {{ "group": [1, 2, 3, 4], "rate": {rate}, "queue": 3000 }} }} }}] }}"#
         );
-        text.parse::<NetworkPlan>().expect("it is a plan").run()
+        Player::Nodes.play(&text.parse().expect("it is a scenario")).expect("bare nodes can play it").report.broken
     };
-    plan(16_000).expect("the link carries the probes");
-    let failure = plan(50).expect_err("the link is too narrow even for an idle cluster").to_string();
-    assert!(failure.contains("jam_ends"), "{failure}");
+    assert_eq!(broken(16_000), [], "the link carries the probes");
+    assert_eq!(broken(50)[0].rule, "jam-ends", "the link is too narrow even for an idle cluster");
 }
 
 /// How long it takes until all others have marked a host that loses power as failed. Just before, each of the `paused`

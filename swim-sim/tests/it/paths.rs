@@ -6,7 +6,6 @@ use swim_core::{Config, Query, Reply, Stats, Status, Transport};
 use swim_sim::experiments::baselines::Mode;
 use swim_sim::experiments::networks::ROWS;
 use swim_sim::network::{Fault, Route};
-use swim_sim::plan::NetworkPlan;
 use swim_sim::world::Interruption;
 use swim_sim::{TestNet, ms, secs};
 
@@ -50,7 +49,7 @@ fn with_narrow_borders() {
 
 /// The load that is offered to a full link varies so much that one run can hide an excess.
 #[test]
-#[ignore = "links: simulates 100 members under load"]
+#[ignore = "long: simulates 100 members under load"]
 fn with_narrow_borders_in_many_runs() {
     (SEED..SEED + 12).for_each(|seed| keeps_its_bounds_with("regions", seed));
 }
@@ -294,25 +293,23 @@ fn a_check_knows_a_member_that_has_chosen_tcp() {
 #[test]
 #[ignore = "heavy"]
 fn networks_seed_3753() {
-    let plan = r#"{ "plan": { "seed": 3753, "nodes": 6, "setting": {"preset":"Local","seeds":true}, "steps": [
-        {"at":0,"what":{"Query":{"node":1}}}
-    ] }, "network": [
+    let json = r#"{ "seed": 3753, "nodes": 6, "setting": {"preset":"Local","seeds":true}, "steps": [
+        {"at":0,"what":{"Query":{"node":1}}},
         {"at":29320,"lasts":118954,"what":{"BehindNat":{"node":3}}}
     ] }"#;
-    plan.parse::<NetworkPlan>().expect("a plan").run().unwrap_or_else(|failure| panic!("{failure}"));
+    crate::regressions::holds(json);
 }
 
 /// Comparisons end although more events differ than one list holds.
 #[test]
 #[ignore = "heavy"]
 fn networks_seed_821() {
-    let plan = r#"{ "plan": { "seed": 821, "nodes": 5, "steps": [
-        {"at":110763,"lasts":11812,"what":{"Partition":{"group":[2,3,4]}}}
-    ] }, "network": [
+    let json = r#"{ "seed": 821, "nodes": 5, "steps": [
+        {"at":110763,"lasts":11812,"what":{"Partition":{"group":[2,3,4]}}},
         {"at":117990,"lasts":43075,"what":{"TcpBlocked":{"on":"All"}}},
         {"at":122745,"lasts":9260,"what":{"Flood":{"node":4,"per_second":80}}}
     ] }"#;
-    plan.parse::<NetworkPlan>().expect("a plan").run().unwrap_or_else(|failure| panic!("{failure}"));
+    crate::regressions::holds(json);
 }
 
 /// Events that were sent without any member are gossiped soon after the return, and not only with pings.
@@ -375,7 +372,7 @@ fn both_transports_in_one_cluster() {
 }
 
 #[test]
-#[ignore = "links: takes about a minute"]
+#[ignore = "long: takes about a minute"]
 fn the_transport_tcp_with_a_thousand_members() {
     works_with(1000, |config| config.transport = Transport::Tcp);
 }

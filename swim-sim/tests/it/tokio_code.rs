@@ -42,7 +42,7 @@ async fn no_step_begins_after_a_stop(sim: &Simulation, schedule: &Schedule) {
     schedule.play(sim).await;
 }
 
-/// `.ci/full manual` runs it with the flag.
+/// `.ci/full api` runs it with the flag.
 #[test]
 #[ignore = "heavy"]
 fn a_race_in_select_is_found_and_repeats_if_tokio_is_seeded() {

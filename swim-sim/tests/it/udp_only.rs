@@ -10,7 +10,9 @@ use swim_core::{
     StreamFailure, Tags, Transport,
 };
 use swim_sim::network::{Fault, Route};
+use swim_sim::players::Player;
 use swim_sim::rng::Rng;
+use swim_sim::scenario::Mode;
 use swim_sim::world::Verdict;
 use swim_sim::{Latency, TestNet, for_seeds, ms, secs};
 
@@ -286,7 +288,7 @@ fn a_recording_replays() {
 #[ignore = "heavy"]
 fn some_worlds_keep_all_rules_without_tcp() {
     for_seeds(16_000..16_005, |seed| {
-        let mut broken = swim_sim::operations::World::generate(seed).without_tcp().run().broken;
+        let mut broken = crate::worlds::broken(Player::Programs, &Mode::UdpOnly.draw(seed));
         // This world meets a known failure (docs/reference/rules.md): a slow member under packet loss.
         broken.retain(|broken| (seed, broken.rule) != (16_002, "jam-ends"));
         assert_eq!(broken, []);
