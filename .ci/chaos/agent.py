@@ -4,7 +4,10 @@ import asyncio
 import json
 import os
 import signal
+import socket
 import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from datetime import datetime
 from functools import partial
 from pathlib import Path
@@ -13,11 +16,13 @@ from time import time as now
 
 import rig.agent
 import rig.process
-from history import TOLERANCE, VOTERS, Fault, History, Process
-from host import SEEDS, VERSION_LEN, Host
+from host import PORT, VERSION_LEN, Host, Stage
+from record import Member, Process
 from rig import networks
 from rig.agent import Cli, packaged_settings
+from rig.history import duration
 from rig.rpc import Record, Rpc
+from scenario import TOLERANCE
 
 SECURITY = {"key": ["-keyring-file=keyring"], "tls": ["-tls-ca=ca.pem", "-tls-cert=cert.pem", "-tls-key=key.pem"]}
 ORIGIN = "$SWIM_USER_MEMBER $SWIM_USER_GENERATION $SWIM_USER_NUMBER"
@@ -26,48 +31,42 @@ HANDLERS = {
     "slow-handler": f"user=echo user $SERF_USER_EVENT {ORIGIN} >> $PROCESS.slow-handler; exec sleep 0.04",
     "missed-handler": f"missed=echo missed $SWIM_MISSED_COUNT {ORIGIN} >> $PROCESS.missed-handler",
 }
-
-
-def note_event(process: Process, record: Record) -> None:
-    what = record["Name"] if record["Event"] == "user" else record["Count"]
-    process.write("rpc", record["Event"], what, *(record.get(key, "") for key in ("Member", "Generation", "Number")))
-
-
-def note_value(process: Process, record: Record) -> None:
-    process.write("values", now(), record["Member"], record["Key"], int((record["Value"] or "0")[:VERSION_LEN]))
-
-
-async def report_leads(process: Process, rpc: Rpc) -> None:
-    """Writes the same lines as an embedded member does while it leads."""
-    while True:
-        before, reply, after = now(), await rpc.call("leader", Name="job"), now()
-        if "Token" not in reply:
-            return
-        if reply["Token"] is not None:
-            process.write("leads", reply["Token"], before, after)
-        await asyncio.sleep(0.05)
+# The events of the log: those about another member with its new status, and those about the agent itself.
+MEMBER_NEWS = {
+    "member_join": ("Join", "Alive"),
+    "member_update": ("Update", "Alive"),
+    "member_restart": ("Restarted", "Alive"),
+    "member_leave": ("Leave", "Left"),
+    "member_failed": ("Failed", "Failed"),
+}
+OWN_NEWS = {
+    "isolated": "Isolated",
+    "isolation_over": "IsolationOver",
+    "conflict": "Conflict",
+    "name_conflict": "Conflict",
+}
+QUERY_SECONDS = 3
 
 
 class Agent(Host):
-    is_agent = True
+    """Its first consumer is an RPC client, and the others are its handlers."""
 
-    def __init__(
-        self, history: History, number: int, programs: list[str], handlers: list[str], seed: int, label: str = "chaos"
-    ) -> None:
-        """`programs` has today's agent, and perhaps that of the last release."""
-        super().__init__(history, number)
-        self.programs, self.random = programs, Random(f"{seed} {number}")
-        self.consumers, self.flags = ["rpc", *handlers], SECURITY[history.security]
+    keeps_values = True
+    is_mute = False
+
+    def __init__(self, stage: Stage, node: int, handlers: Sequence[str] = (), label: str = "chaos") -> None:
+        super().__init__(stage, node, ["Stream", *["Handler"] * len(handlers)])
+        self.handlers, self.random = handlers, Random(f"{stage.scenario.seed} {node}")
+        self.flags = SECURITY[stage.options.security]
         # As `swim event -coalesce` does. The names differ, so no event may be merged with another.
-        self.coalesces = number % 3 == 2
-        self.votes = False  # Whether it takes part in the election of the embedded members.
-        self.cli = Cli(programs[0], f"unix:{Path(self.name, 'rpc').resolve()}")
-        settings = packaged_settings() | {
+        self.coalesces = node % 3 == 0
+        self.failures: dict[str, float] = {}  # When its process has last logged the failure of each member.
+        self.cli = Cli(stage.options.agent, f"unix:{Path(self.name, 'rpc').resolve()}")
+        self.settings = packaged_settings() | {
             "node_name": self.name,
             "label": label,
-            "retry_join": SEEDS,
+            "retry_join": stage.seeds(),
             "rpc_addr": self.cli.address,
-            "leave_on_terminate": True,
             "values_file": "values",
             "stall_tolerance": f"{TOLERANCE}s",
             "allowed_networks": [networks.OVERLAY_SUBNET],
@@ -75,88 +74,156 @@ class Agent(Host):
             "event_handlers": [HANDLERS[name] for name in (*handlers, "missed-handler")],
             "handlers_at_once": max(1, len(handlers)),
         }
-        Path(self.name, "swim.json").write_text(json.dumps(settings))
 
-    async def start(self) -> None:
-        address = [f"-advertise={self.address}", "-rejoin"] if self.old else []
-        flags = [*self.flags, *address, *([f"-election=job:{VOTERS}"] if self.votes else [])]
-        prefix = self.begin_process()
-        agent = self.configured(prefix, self.process.file("log"))
-        self.child = agent.launch(self.programs[self.old], *flags)
-        subscriber = await agent.connect()
-        if self.votes:
-            self.reporting = asyncio.create_task(report_leads(self.process, await agent.connect()))
+    def program(self) -> str:
+        return str(self.stage.options.old if self.is_old else self.stage.options.agent)
+
+    async def launch(self, prefix: list[str]) -> None:
+        process, tasks = self.process, self.stage.tasks
+        address = [f"-advertise={self.address}", "-rejoin"] if self.is_old else []
+        election = [f"-election=job:{self.voters}"] if self.voters else []
+        agent = self.configured(prefix, process.file("log"))
+        self.child = agent.launch(self.program(), *self.flags, *address, *election)
+
+        self.failures = {}
+        tasks.create_task(process.follow("log", partial(note_log, process, self.failures)))
+        consumers = range(1, len(self.consumers))
+        for consumer, handler in zip(consumers, self.handlers):
+            tasks.create_task(process.follow(handler, partial(process.got, [consumer])))
+        tasks.create_task(process.follow("missed-handler", partial(process.got, consumers)))
+
+        subscriber, self.rpc, self.writer = [await agent.connect() for _ in range(3)]
+        if self.voters:
+            tasks.create_task(note_leads(process, await agent.connect()))
+        await self.sample()
         await asyncio.sleep(self.random.random())
-        await subscriber.call("stream", partial(note_event, self.process), Type="user,missed", Origins=True)
-        rpc = self.rpc = await agent.connect()
-        await rpc.call("stream", partial(note_value, self.process), Type="value")
-        await rpc.call("stream", lambda query: rpc.call("respond", ID=query["ID"], Payload=b"here"), Type="query")
-        self.writer, self.ready = await agent.connect(), True
+        await subscriber.call("stream", partial(note_event, process), Type="user,missed", Origins=True)
+        await self.rpc.call("stream", partial(note_value, process), Type="value")
+        await self.rpc.call("stream", partial(respond, self.rpc), Type="query")
 
     def start_on_serfs_wire(self) -> rig.process.Process:
         """Starts a process that only leaves a snapshot behind. A program with this name guesses Serf's wire."""
-        Path(self.name, "serf").symlink_to(self.programs[0])
+        Path(self.name, "serf").symlink_to(self.stage.options.agent)
         agent = self.configured([*self.machine.prefix(), "env", "PROCESS=before"], None)
         return agent.launch("./serf", f"-advertise={self.address}")
 
     def configured(self, prefix: list[str], log: Path | None) -> rig.agent.Agent:
+        """The process will leave at one of the two signals, and stop without a leave at the other."""
+        self.leave_signal, self.shutdown_signal = self.random.sample((signal.SIGINT, signal.SIGTERM), 2)
+        signals = dict.fromkeys(("leave_on_terminate", "skip_leave_on_interrupt"), self.leave_signal == signal.SIGTERM)
+        Path(self.name, "swim.json").write_text(json.dumps(self.settings | signals))
         flags = ["-config-file=swim.json"]
         return rig.agent.Agent(self.name, None, self.cli.address, flags, folder=Path(self.name), log=log, prefix=prefix)
 
-    async def run_stranger(self, host: Host, seconds: float) -> None:
+    @contextmanager
+    def stranger(self, host: Host) -> Iterator[rig.process.Process]:
         """Runs this program at the address of a stopped member, as a member of another cluster."""
-        flags, place = ["-label=other", *self.flags], {"folder": Path(host.name), "prefix": host.machine.prefix()}
-        stranger = rig.agent.Agent("stranger", "0.0.0.0:7946", "127.0.0.1:7373", flags, **place).launch(self.programs[self.old])
-        await asyncio.sleep(seconds)
-        stranger.signal(signal.SIGKILL)
-        await stranger.ended()
+        process = Process(self.record, "stranger", host.name, is_stranger=True, is_mute=True)
+        flags, prefix = ["-label=other", *self.flags], host.machine.prefix()
+        agent = rig.agent.Agent(
+            process.member, f"0.0.0.0:{PORT}", "127.0.0.1:7373", flags, folder=Path(host.name), prefix=prefix
+        )
+        yield agent.launch(self.program())
+        process.how, process.end = "Crash", now()
+        agent.process.signal(signal.SIGKILL)
 
-    def ask_to_leave(self) -> None:
-        self.child.signal(self.random.choice((signal.SIGINT, signal.SIGTERM)))
+    async def ask_to_stop(self, leave: bool) -> None:
+        self.child.signal(self.leave_signal if leave else self.shutdown_signal)
 
-    async def offer_event(self, name: str) -> bool:
-        reply = await self.writer.call("event", Name=name, Payload=os.urandom(150), Coalesce=self.coalesces)
-        return not reply["Error"]
+    async def offer_event(self, name: str, size: int) -> bool | None:
+        error = (await self.writer.call("event", Name=name, Payload=os.urandom(size), Coalesce=self.coalesces))["Error"]
+        return None if error == "closed" else not error
 
     async def offer_value(self, key: str, value: str) -> bool:
         return not (await self.writer.call("set-value", Key=key, Value=value.encode()))["Error"]
 
-    async def statuses(self) -> dict[str, str]:
-        return {member["Name"]: member["Status"] for member in (await self.rpc.call("members")).get("Members", [])}
+    async def members(self) -> dict[str, Member]:
+        listed = (await self.rpc.call("members")).get("Members", [])
+        replies = await asyncio.gather(*(self.rpc.call("get-values", Name=it["Name"]) for it in listed))
+        members = {}
+        for it, reply in zip(listed, replies):
+            address = f"{socket.inet_ntoa(it['Addr'])}:{it['Port']}"
+            versions = tuple((key, int(value[:VERSION_LEN])) for key, value in (reply.get("Values") or {}).items())
+            members[it["Name"]] = Member(it["Status"], address, it.get("Generation", 0), versions)
+        return members
 
     async def command(self, name: str, *arguments: str) -> Record:
         """The output of a command, which is empty if that has failed."""
         done = await self.cli.run(name, "-format=json", *arguments)
         sys.stderr.write(done.stderr)
-        return json.loads(done.stdout or "{}")
+        return dict(json.loads(done.stdout or "{}"))
 
-    async def addresses(self) -> dict[str, str]:
-        return {it["name"]: it["addr"].partition(":")[0] for it in (await self.command("members"))["members"]}
+    async def explain(self, member: str, fault: str, since: float, is_still_down: bool) -> None:
+        """Asks why a member has failed. An answer about an earlier failure counts as none."""
+        began = now()
+        said = await self.command("why", f"-save=why-{began - self.record.start:.0f}", member)
+        explained = {
+            "fault": fault,
+            "is_still_down": is_still_down,
+            "cause": said["cause"] if said and time_of(said) >= since else "none",
+            "took": duration(now() - began),
+            "text": f"{self.process} says {said}",
+        }
+        self.record.add({"Explained": explained})
 
-    async def explain(self, fault: Fault) -> None:
-        """Asks why the victim of a fault has failed, if any agent has logged that it has."""
-        member, began = fault.hosts[0], now()
-
-        def is_since_fault(record: Record) -> bool:
-            return datetime.fromisoformat(record["time"]).timestamp() >= fault.start
-
-        lines = [line for it in self.history.running(fault.start, began) if it.is_agent for line in it.lines("log")]
-        if any(is_since_fault(json.loads(line)) for line in lines if f"EventMemberFailed: {member} " in line):
-            said = await self.command("why", f"-save=why-{len(self.history.causes)}", member)
-            cause = said["cause"] if said and is_since_fault(said) else "none"
-            kind = fault.kind + ("" if fault.end < began else ", still down")
-            self.history.causes.append((began, kind, cause, now() - began, f"{self.process} says {said}"))
-
-    async def versions(self, member: str) -> dict[str, int]:
-        values = (await self.rpc.call("get-values", Name=member)).get("Values") or {}
-        return {key: int(value[:VERSION_LEN]) for key, value in values.items()}
-
-    async def query(self) -> None:
-        answered: list[str] = []
+    async def query(self, agents: Sequence["Agent"]) -> None:
+        """Asks all members. Only agents answer."""
+        process, since, answered = self.process, now(), []
+        receivers = {agent.name: agent.process.id for agent in agents if agent.is_up}
 
         def note(record: Record) -> None:
-            if record["Type"] == "response":
-                answered.append(record["From"])
+            if record["Type"] == "response" and record["From"] in receivers:
+                answered.append(receivers[record["From"]])
+            elif record["Type"] == "done":
+                asked = {
+                    "process": process.id,
+                    "since": self.record.moment(since),
+                    "of": [*receivers.values()],
+                    "answers": answered,
+                    "is_complete": True,
+                    "within": duration(QUERY_SECONDS + 1),  # It lasts until its timeout.
+                }
+                process.note({"Asked": asked})
 
-        self.history.queries.append((now(), str(self.process), answered))
-        await self.rpc.call("query", note, Name="q", Timeout=3 * 10**9)
+        await self.rpc.call("query", note, Name="q", Timeout=QUERY_SECONDS * 10**9)
+
+
+def time_of(record: Record) -> float:
+    return datetime.fromisoformat(record["time"]).timestamp()
+
+
+def respond(rpc: Rpc, query: Record) -> None:
+    rpc.call("respond", ID=query["ID"], Payload=b"here")
+
+
+def note_log(process: Process, failures: dict[str, float], line: str) -> None:
+    if process.is_old or not line.startswith("{"):
+        return
+    record = json.loads(line)
+    if (event := record.get("event")) in OWN_NEWS:
+        process.told(OWN_NEWS[event], time_of(record))
+    elif event in MEMBER_NEWS:
+        (news, status), member = MEMBER_NEWS[event], record["fields"]["member"]
+        process.told({news: {"name": member, "status": status}}, time_of(record))
+        if news == "Failed":
+            failures[member] = time_of(record)
+
+
+def note_event(process: Process, record: Record) -> None:
+    what = record["Name"] if record["Event"] == "user" else record["Count"]
+    origin = (record.get(key, "") for key in ("Member", "Generation", "Number"))
+    process.got([0], " ".join(map(str, (record["Event"], what, *origin))))
+
+
+def note_value(process: Process, record: Record) -> None:
+    process.saw_value(record["Member"], record["Key"], int(record["Value"][:VERSION_LEN]) if record["Value"] else None)
+
+
+async def note_leads(process: Process, rpc: Rpc) -> None:
+    while True:
+        since, reply = now(), await rpc.call("leader", Name="job")
+        if "Token" not in reply:
+            return
+        if reply["Token"] is not None:
+            process.leads(reply["Token"], since, now())
+        await asyncio.sleep(0.05)

@@ -1,9 +1,7 @@
 """A host with swim-core/examples/bare.rs, which drives the core as the documentation of `Node` says."""
 
-import asyncio
-
-from history import History
-from host import SEEDS, Host
+from host import PORT, Host, Stage
+from record import Member
 
 STATUSES = {"member-join": "alive", "member-failed": "failed", "member-leave": "left"}
 
@@ -11,34 +9,25 @@ STATUSES = {"member-join": "alive", "member-failed": "failed", "member-leave": "
 class Bare(Host):
     """It has no user events and no values, so only the rules about members apply to it."""
 
-    is_agent = False
+    can_shut_down = False
 
-    def __init__(self, history: History, number: int, program: str) -> None:
-        super().__init__(history, number)
-        self.program, self.consumers = program, []
+    def __init__(self, stage: Stage, node: int) -> None:
+        super().__init__(stage, node, [])
 
-    async def start(self) -> None:
-        await self.launch(self.program, self.name, *(f"{address}:7946" for address in (self.address, *SEEDS)))
-        self.listed: dict[str, str] = {}
-        self.listening = asyncio.create_task(self.listen())
+    async def launch(self, prefix: list[str]) -> None:
+        addresses = (f"{address}:{PORT}" for address in (self.address, *self.stage.seeds()))
+        await self.launch_with_pipes(*prefix, self.stage.options.member, self.name, *addresses)
+        self.listed: dict[str, Member] = {}
+        self.stage.tasks.create_task(self.listen(self.listed))
 
-    async def listen(self) -> None:
+    async def listen(self, listed: dict[str, Member]) -> None:
         async for line in self.stdout:
             _, kind, member = line.decode().split()
             if kind in STATUSES:
-                self.listed[member] = STATUSES[kind]
+                listed[member] = Member(STATUSES[kind])
 
-    def ask_to_leave(self) -> None:
+    async def ask_to_stop(self, leave: bool) -> None:
         self.stdin.close()
 
-    async def offer_event(self, name: str) -> bool:
-        return False
-
-    async def offer_value(self, key: str, value: str) -> bool:
-        return False
-
-    async def statuses(self) -> dict[str, str]:
-        return self.listed
-
-    async def versions(self, member: str) -> dict[str, int]:
-        return {}
+    async def members(self) -> dict[str, Member]:
+        return dict(self.listed)

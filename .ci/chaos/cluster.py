@@ -1,41 +1,44 @@
-"""All hosts together: their start and end, their load, and the wait until they agree."""
+"""All hosts together: their start and end, the samples of their lists, and the wait until they agree."""
 
 import asyncio
-import itertools
 import re
-import signal
-from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import Callable, Sequence
 from pathlib import Path
-from random import Random
 from time import time as now
 
 from agent import Agent
 from credentials import Credentials
-from history import History
-from host import Host
+from host import PORT, Host, Stage
 from rig import networks
+from rig.history import Entry
 from rig.hosts import shell
+from rig.waiting import PATIENCE, Stuck
 
 CLOCK = Path(__file__).resolve().with_name("clock.c")
-OPERATIONS_PER_SECOND = 6
+SAMPLE_SECONDS = 0.25
+ANSWER_SECONDS = 1
+MEMBERS_SECONDS, VALUES_SECONDS = 150, 60  # The bounds of a `Settle`.
+TRAFFIC_SECONDS = 15
 
 
 class Cluster:
-    def __init__(self, history: History, hosts: Sequence[Host]) -> None:
-        self.history, self.hosts, self.names = history, hosts, [host.name for host in hosts]
+    def __init__(self, stage: Stage, hosts: Sequence[Host]) -> None:
+        self.stage, self.record, self.hosts = stage, stage.record, hosts
         self.agents = [host for host in hosts if isinstance(host, Agent)]
-        self.credentials = Credentials(self.names)
+        self.credentials = Credentials([host.name for host in hosts])
+        self.looked = asyncio.Condition()
+        self.hiccups: set[Host] = set()  # Those that are frozen, but too briefly for a fault.
 
-    async def start(self, wire: str = "native") -> None:
+    async def start(self) -> None:
         await shell(f"cc -O2 -shared -fPIC -o clock.so '{CLOCK}' -ldl")
-        for host, machine in zip(self.hosts, await networks.overlay(self.names)):
+        for host, machine in zip(self.hosts, await networks.overlay([host.name for host in self.hosts])):
             host.machine = machine
         await self.credentials.install(self.agents[0])
-        if wire == "serf":
+        if self.stage.options.begin == "serf":
             await self.come_from_serf()
-        async with self.trouble():
-            await asyncio.gather(*(host.start() for host in self.hosts))
+        await asyncio.gather(*(host.start() for host in self.hosts))
+        self.stage.tasks.create_task(self.watch())
+        await self.settle()
 
     async def come_from_serf(self) -> None:
         """Lets the agents have an event on Serf's wire, change to the native one, and stop."""
@@ -43,91 +46,82 @@ class Cluster:
         await asyncio.sleep(2)
         for agent in self.agents:
             await agent.command("ready", f"-members={len(self.agents)}", "-timeout=2m")
-        await self.agents[0].command("event", "long-ago")
+        await self.agents[0].command("event", "0")  # No event of the history has this name.
         await asyncio.sleep(5)
         for arguments, wire in ((), "serf"), (("native",), "native"):
             if (said := await self.agents[0].command("wire", *arguments)).get("wire") != wire:
-                raise RuntimeError(f"the wire is not {wire}: {said}")
-        for child in children:
-            child.signal(signal.SIGTERM)
+                raise Stuck(f"the wire is not {wire}: {said}")
+        for agent, child in zip(self.agents, children):
+            child.signal(agent.leave_signal)
             await child.ended()
 
-    def freeze(self) -> None:
-        """Ends the run without another fault. The processes are killed with their namespace."""
-        for host in self.hosts:
-            host.freeze()
+    def running(self) -> list[Host]:
+        return [host for host in self.hosts if host.is_up]
 
-    async def load(self, random: Random, until: float) -> None:
-        async with asyncio.TaskGroup() as tasks:
-            for version in itertools.takewhile(lambda _: now() < until, itertools.count(1)):
-                await asyncio.sleep(1 / OPERATIONS_PER_SECOND)
-                host, dice = random.choice(self.hosts), random.random()
-                key, size = f"k{random.randrange(3)}", random.choice((10, 10, 500, 5000))
-                if not host.ready:
-                    continue
-                if dice < 0.08 and isinstance(host, Agent):
-                    tasks.create_task(host.query())
-                elif dice < 0.25:
-                    tasks.create_task(host.publish(key, version, size))
-                else:
-                    tasks.create_task(host.send_events(400 if dice > 0.999 else 1))
+    async def watch(self) -> None:
+        """Samples the lists. The judge may look at them whenever all members that it takes to run have answered."""
+        while True:
+            began, asked = now(), [host for host in self.hosts if host.is_ready()]
+            try:
+                await asyncio.wait_for(asyncio.gather(*(host.sample() for host in asked)), ANSWER_SECONDS)
+            except TimeoutError:
+                continue
+            if not self.hiccups and all(host in asked for host in self.hosts if host.is_ready()):
+                self.record.add("Look")
+                async with self.looked:
+                    self.looked.notify_all()
+            await asyncio.sleep(began + SAMPLE_SECONDS - now())
 
-    @asynccontextmanager
-    async def trouble(self) -> AsyncIterator[None]:
-        """Surrounds faults, and lets the cluster settle after them."""
-        start = now()
-        yield
-        await self.settle()
-        self.history.troubles.append((start, now()))
+    async def look(self) -> None:
+        try:
+            async with asyncio.timeout(PATIENCE), self.looked:
+                await self.looked.wait()
+        except TimeoutError:
+            raise Stuck(f"a member has not answered for {PATIENCE} s") from None
+
+    async def demand(self, claims: Sequence[Entry], seconds: float, is_true: Callable[[Host], bool]) -> None:
+        """Waits until a look has shown that the claims are true for each host, or until it is too late."""
+        for claim in claims:
+            self.record.due(claim, seconds)
+        deadline, is_late = now() + seconds, False
+        while not is_late:
+            is_late = now() > deadline
+            await self.look()
+            if all(map(is_true, self.running())):
+                return
 
     async def settle(self) -> None:
-        """Waits until all list each other as alive, and have the values that were published before."""
-        wanted = {host.name: dict(host.published) for host in self.hosts}
+        """Waits until all list exactly those who run, and have the values that those have published."""
+        addresses = {host.name: f"{host.address}:{PORT}" for host in self.running()}
 
-        async def wrong_statuses(host: Host) -> list[str]:
-            seen = await host.statuses()
-            if not host.child.is_running():
-                raise RuntimeError(f"{host.process} has ended by itself: {host.process.lines('log')[-3:]}")
-            wrong = [name for name in {*wanted, *seen} if seen.get(name) != "alive" or name not in wanted]
-            return [f"{host.process} lists {name} as {seen.get(name)}" for name in wrong]
+        def has_members(host: Host) -> bool:
+            live = {name: it for name, it in host.process.members.items() if it.status in ("alive", "leaving")}
+            return live.keys() == addresses.keys() and all(
+                it.status == "alive" and it.address in ("", addresses[name]) for name, it in live.items()
+            )
 
-        async def lacking_values(host: Host) -> list[str]:
-            lacking = []
-            for name, versions in wanted.items():
-                seen = await host.versions(name)
-                lacking += [f"{host.process} lacks {name}/{it}" for it in versions if seen.get(it, 0) < versions[it]]
-            return lacking
+        await self.demand(["OneCluster", {"TrueList": {"silent": None}}], MEMBERS_SECONDS, has_members)
+        wanted = [(host.name, key, version) for host in self.running() for key, version in host.published.items()]
 
-        async def wrong_addresses(host: Host) -> list[str]:
-            seen = await host.addresses() if isinstance(host, Agent) else {}
-            wrong = [it.name for it in self.hosts if seen.get(it.name, it.address) != it.address]
-            return [f"{host.process} lists {name} at {seen[name]}" for name in wrong]
+        def has_values(host: Host) -> bool:
+            return all((host.process.seen.get((name, key)) or 0) >= version for name, key, version in wanted)
 
-        for rule, look, seconds in (
-            ("true-address", wrong_addresses, 150),
-            ("one-cluster", wrong_statuses, 150),
-            ("newest-value", lacking_values, 60),
-        ):
-            since = now()
-            while wrong := [text for host in self.hosts for text in await look(host)]:
-                if now() > since + seconds:
-                    self.history.broken.append((rule, since, f"after {seconds} s: {wrong[:4]}"))
-                    break
-                await asyncio.sleep(0.3)
+        await self.demand(["Values"], VALUES_SECONDS, has_values)
+        self.record.add("Round")
 
-    async def bytes_per_second(self) -> float:
-        """Measures what all hosts send together."""
+    async def measure_traffic(self) -> None:
+        """Records the bytes that all hosts together send in a second."""
 
         def total() -> int:
             return sum(map(int, re.findall(r" m\d+: *(\d+)", Path("/proc/net/dev").read_text())))
 
-        before, seconds = total(), 15
-        await asyncio.sleep(seconds)
-        return (total() - before) / seconds
+        before = total()
+        await asyncio.sleep(TRAFFIC_SECONDS)
+        self.record.add({"Traffic": (total() - before) / TRAFFIC_SECONDS})
 
     async def drain(self) -> None:
         """Waits until no consumer has got anything for some seconds."""
-        before, got = -1, 0
-        while got != before:
+        before = -1
+        while self.record.receipts != before:
+            before = self.record.receipts
             await asyncio.sleep(3)
-            before, got = got, sum(len(host.process.lines(it)) for host in self.hosts for it in host.consumers)

@@ -7,6 +7,7 @@ from pathlib import Path
 from agent import Agent
 from rig.agent import new_key
 from rig.hosts import shell
+from rig.waiting import Stuck
 
 RELOAD_SECONDS = 7  # After this time, each member has read a changed file.
 
@@ -29,12 +30,12 @@ class Credentials:
                     break
                 await asyncio.sleep(1)
             else:
-                raise RuntimeError(f"{command} at {agent.process}: {error}")
+                raise Stuck(f"{command} at {agent.process}: {error}")
 
     async def rotate_authority(self, agent: Agent) -> None:
         self.authorities += 1
         old, new, hosts = f"ca{max(1, self.authorities - 1)}", f"ca{self.authorities}", " ".join(self.hosts)
-        await shell(f"'{agent.programs[agent.old]}' tls -dir={new} {hosts}")
+        await shell(f"'{agent.program()}' tls -dir={new} {hosts}")
         for step in (
             f"cat {old}/ca.pem {new}/ca.pem > $host/next; mv $host/next $host/ca.pem",
             f"cp {new}/$host.pem $host/cert.pem; cp {new}/$host-key.pem $host/key.pem",

@@ -3,71 +3,72 @@
 import asyncio
 from collections import deque
 
-from history import TOLERANCE, VOTERS, History
-from host import SEEDS, Host
+from host import PORT, Host, Stage
+from record import Member, Process
+from scenario import TOLERANCE
 
 RUNTIMES = ("tokio", "smol", "async-std")
 
 
 class Embedded(Host):
-    is_agent = False
+    def __init__(self, stage: Stage, node: int, runtime: str) -> None:
+        super().__init__(stage, node, ["Reader"])
+        self.runtime = runtime
+        self.replies: deque[asyncio.Future[str | None]] = deque()
 
-    def __init__(self, history: History, number: int, program: str, runtime: str) -> None:
-        super().__init__(history, number)
-        self.program, self.runtime, self.consumers = program, runtime, [f"{runtime}-reader"]
-        self.replies: deque[asyncio.Future[str]] = deque()
+    async def launch(self, prefix: list[str]) -> None:
+        options = self.stage.options
+        settings = [options.security, str(TOLERANCE), str(self.voters or 0), *self.stage.seeds()]
+        await self.launch_with_pipes(*prefix, options.member, self.runtime, self.name, f"0.0.0.0:{PORT}", *settings)
+        self.listening = self.stage.tasks.create_task(self.listen(self.process))
 
-    async def start(self) -> None:
-        self.published = {}  # Values end with their process.
-        settings = [self.history.security, str(TOLERANCE), str(VOTERS), *SEEDS]
-        await self.launch(self.program, self.runtime, self.name, "0.0.0.0:7946", *settings)
-        self.listening = asyncio.create_task(self.listen())
-        if not await self.statuses():
-            raise RuntimeError(f"{self.process} did not start: {self.process.lines('log')[-1:]}")
-        self.ready = True
-
-    async def stop(self, kill: bool = False) -> None:
-        await super().stop(kill)
+    async def ended(self) -> None:
+        await super().ended()
         await self.listening
 
-    async def listen(self) -> None:
+    async def listen(self, process: Process) -> None:
         async for line in self.stdout:
             kind, _, text = line.decode().strip().partition(" ")
             if kind == "reply":
                 self.resolve(text)
             elif kind == "leads":
-                self.process.write("leads", text)
+                token, since, until = text.split()
+                process.leads(int(token), float(since), float(until))
             else:
-                self.process.write(self.consumers[0], kind, text)
+                process.got([0], line.decode())
         while self.replies:
-            self.resolve("")
+            self.resolve(None)
 
-    def resolve(self, text: str) -> None:
+    def resolve(self, text: str | None) -> None:
         if not (reply := self.replies.popleft()).done():
             reply.set_result(text)
 
-    async def ask(self, command: str) -> str:
-        """The reply is empty if the process has ended."""
+    async def ask(self, command: str) -> str | None:
+        """There is no reply if the process has ended."""
         if self.stdin.is_closing() or self.listening.done():
-            return ""
-        self.replies.append(reply := asyncio.get_running_loop().create_future())
+            return None
+        reply = asyncio.Future[str | None]()
+        self.replies.append(reply)
         self.stdin.write(f"{command}\n".encode())
-        return str(await reply)
+        return await reply
 
-    async def ask_for_pairs(self, command: str) -> dict[str, str]:
-        return dict(pair.split("=") for pair in (await self.ask(command)).split())
+    async def ask_to_stop(self, leave: bool) -> None:
+        if leave:
+            self.stdin.close()
+        else:
+            await self.ask("shutdown")
 
-    def ask_to_leave(self) -> None:
-        self.stdin.close()
-
-    async def offer_event(self, name: str) -> bool:
-        return await self.ask(f"event {name}") == "true"
+    async def offer_event(self, name: str, size: int) -> bool | None:
+        reply = await self.ask(f"event {name}")
+        return None if reply is None else reply == "true"
 
     async def offer_value(self, key: str, value: str) -> bool:
         return await self.ask(f"set {key} {value}") == "true"
 
-    async def statuses(self) -> dict[str, str]:
-        return await self.ask_for_pairs("members")
-
-    async def versions(self, member: str) -> dict[str, int]:
-        return {key: int(version) for key, version in (await self.ask_for_pairs(f"values {member}")).items()}
+    async def members(self) -> dict[str, Member]:
+        members = {}
+        for entry in (await self.ask("members") or "").split():
+            name, status, address, generation, *values = entry.split(",")
+            versions = tuple((key, int(version)) for key, version in (value.split("=") for value in values))
+            members[name] = Member(status, address, int(generation), versions)
+        return members

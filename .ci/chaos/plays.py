@@ -1,25 +1,25 @@
-"""The course of a run."""
+"""Particular runs: each has a scenario of its own, and a cast or a hook that no scenario describes."""
 
 import asyncio
-from argparse import Namespace
+import itertools
+from collections.abc import Iterable
 from random import Random
-from time import time as now
 
 from agent import SECURITY, Agent
 from bare import Bare
-from cluster import Cluster
-from embedded import RUNTIMES, Embedded
-from history import Fault, History
-from judge_causes import TRUE_WHILE_DOWN
-from nemesis import Inquisitor, Nemesis
+from host import Host, Stage
+from player import CAUSES, Player, Trouble
 from rig import firewall, networks
+from rig.history import duration
+from rig.waiting import until
+from scenario import STOPS, TOLERANCE, Json
 
-REST_SECONDS = 11
+REST_SECONDS = 11  # Longer than the aftermath of a fault.
 FAILURES_ASKED = 30
-REPAIR_SECONDS = 40  # The bound of the rule `event-or-missed`.
 KEY, TLS, LENIENT = SECURITY["key"], SECURITY["tls"], "-encrypt-verify-incoming=false"
-# The flags of each round of restarts, as in docs/security.md.
-MOVE_TO_TLS = [
+# The flags of each round of restarts: ten with a key, and then those of the move to TLS in docs/security.md.
+RESTART_FLAGS = [
+    *[KEY] * 10,
     [*TLS, *KEY, "-tls-mode=accept"],
     [*TLS, *KEY, "-tls-mode=dial"],
     [*TLS, *KEY, LENIENT],
@@ -28,94 +28,137 @@ MOVE_TO_TLS = [
 ]
 
 
-async def faults(history: History, options: Namespace) -> None:
-    """Six agents and three embedded members, under load and under the nemesis."""
-    programs = [options.agent, options.old] if options.old else [options.agent]
-    handlers = {2: ["quick-handler", "slow-handler"], 3: ["quick-handler"]}
-    agents = [Agent(history, number, programs, handlers.get(number, []), options.seed) for number in range(6)]
-    agents[1].old = agents[4].old = bool(options.old)
-    agents[2].votes = agents[3].votes = True
-    embedded = [Embedded(history, number, options.member, it) for number, it in enumerate(RUNTIMES, len(agents))]
-    cluster = Cluster(history, [*agents, *embedded])
-    await cluster.start(options.begin)
-    await asyncio.sleep(5)
-    idle = await cluster.bytes_per_second()
-
-    nemesis, end = Nemesis(cluster, options.faults, Random(options.seed)), now() + 60 * options.minutes
-    load = asyncio.create_task(cluster.load(Random(options.seed), end))
-    if "suspend" in options.faults:
-        await nemesis.opening()
-    while now() + REST_SECONDS < end:
-        await asyncio.sleep(REST_SECONDS)
-        await nemesis.round(options.overlap)
-    await load
-
-    await asyncio.sleep(REPAIR_SECONDS)
-    await cluster.settle()
-    if (traffic := await cluster.bytes_per_second()) > 2 * idle:
-        history.broken.append(("idle-again", now(), f"{traffic:.0f} bytes a second, and {idle:.0f} at the start"))
-    await cluster.drain()
-    cluster.freeze()
+def in_turn(faults: Iterable[tuple[str, list[int], float]], rest: float) -> list[Json]:
+    """The steps for single faults, each with its nodes and its seconds. The cluster settles and rests between them."""
+    steps: list[Json] = []
+    at = 0
+    for kind, nodes, seconds in faults:
+        at, lasts = at + round(rest * 1000), round(seconds * 1000)
+        fields: Json = {"group": nodes} if kind == "Partition" else {"node": nodes[0]}
+        if kind in STOPS:
+            restart = {"Restart": fields | {"memory": "Snapshot", "moved": False}}
+            steps += [{"at": at, "what": {kind: fields}}, {"at": at + lasts, "what": restart}]
+        else:
+            first = {"first": "Arrivals"} if kind == "Freeze" else {}
+            steps.append({"at": at, "lasts": lasts, "what": {kind: fields | first}})
+        at += lasts
+        steps.append({"at": at, "what": "Settle"})
+    return steps
 
 
-async def restarts(history: History, options: Namespace) -> None:
-    """Five agents restart in turn under a stream of events: ten times with a key, and then to move to TLS."""
-    agents = [Agent(history, number, [options.agent], ["quick-handler"], options.seed) for number in range(5)]
-    cluster = Cluster(history, agents)
+class Play(Player):
+    """It does not measure the traffic, and leaves no time for repair."""
 
-    async def restart(agent: Agent) -> None:
-        async with cluster.trouble():
-            history.faults.append(fault := Fault("restart", [agent.name], True, now()))
-            await agent.stop()
-            await asyncio.sleep(0.3)
-            await agent.start()
-            fault.end = now()
+    @staticmethod
+    def scenario_for(random: Random) -> Json:
+        """All but the seed."""
+        raise NotImplementedError
 
-    await cluster.start()
-    for flags in [KEY] * 10 + MOVE_TO_TLS:
-        for agent, sender in zip(agents, agents[2:] + agents[:2]):
-            agent.flags = flags
-            restarting = asyncio.create_task(restart(agent))
-            while not restarting.done():
-                await sender.send_events(1)
-                await asyncio.sleep(0.07)
-            await restarting
-    await cluster.drain()
-    cluster.freeze()
+    async def before_steps(self) -> None:
+        pass
+
+    async def after_steps(self) -> None:
+        pass
+
+    async def ask_why(self, trouble: Trouble) -> None:
+        pass
 
 
-async def bare(history: History, options: Namespace) -> None:
-    """The example `bare` among three agents, without a key. The system would dial from an address that is not its own."""
-    agents = [Agent(history, number, [options.agent], [], options.seed, label="") for number in range(3)]
-    for agent in agents:
-        agent.flags = []
-    member = Bare(history, len(agents), options.member)
-    cluster, other = Cluster(history, [*agents, member]), networks.overlay_address(99)
-    await cluster.start()
-    await member.machine.ip(f"address add {other}/24 dev eth0")
-    await member.machine.ip(f"route replace {networks.OVERLAY_SUBNET} dev eth0 src {other}")
-    nemesis = Nemesis(cluster, [], Random(options.seed))
-    faults = [(kind, member) for kind in ("restart", "kill", "pause", "suspend", "cut")]
-    async with firewall.dropping(f"ip saddr {other}"):
-        for kind, victim in [*faults, *(("kill", agent) for agent in agents)]:
-            await asyncio.sleep(REST_SECONDS)
-            async with cluster.trouble():
-                await nemesis.fault(kind, victim, True, nemesis.random)
-    await cluster.drain()
-    cluster.freeze()
+class Restarts(Play):
+    """Five agents restart in turn under a stream of events, whose sender outlives each restart."""
+
+    @staticmethod
+    def scenario_for(random: Random) -> Json:
+        steps = in_turn((("Leave", [node], 0.3) for _ in RESTART_FLAGS for node in range(1, 6)), rest=0.1)
+        traffic = {"every": duration(0.07), "count": steps[-1]["at"] // 70 + 1, "is_forgetful": False}
+        return {"nodes": 5, "setting": {"traffic": traffic}, "steps": steps}
+
+    def __init__(self, stage: Stage) -> None:
+        super().__init__(stage)
+        self.turn = 0
+
+    def cast(self) -> list[Host]:
+        return [Agent(self.stage, node, ["quick-handler"]) for node in range(1, 6)]
+
+    def sender(self, random: Random) -> Host:
+        return self.cluster.hosts[(self.turn + 2) % 5]
+
+    async def restart(self, host: Host) -> None:
+        if isinstance(host, Agent) and not host.is_up:
+            host.flags = RESTART_FLAGS[self.turn // 5]
+        await super().restart(host)
+
+    async def settle(self) -> None:
+        """Also keeps the sender running until all have its events, so that nothing excuses a missed one."""
+        await super().settle()
+        sender, earlier = self.sender(self.random), next(self.record.messages)
+        self.turn += 1
+        await sender.send_events(1)
+
+        async def have_all() -> bool:
+            consumers = [(host, index) for host in self.cluster.hosts for index in range(len(host.consumers))]
+            return all(host.process.newest_events[index] > earlier for host, index in consumers)
+
+        await until(f"all have the events of {sender.process}", have_all)
 
 
-async def why(history: History, options: Namespace) -> None:
-    """Members of a cluster of six fail in turn, and `swim why` is asked about each while it is down."""
-    cluster = Cluster(history, [Agent(history, number, [options.agent], [], options.seed) for number in range(6)])
-    await cluster.start()
-    nemesis = Inquisitor(cluster, list(TRUE_WHILE_DOWN), Random(options.seed))
-    while len(history.causes) < FAILURES_ASKED:
-        await asyncio.sleep(REST_SECONDS)
-        async with cluster.trouble():
-            await nemesis.fault(next(nemesis.first), nemesis.random.choice(cluster.hosts), True, nemesis.random)
-    await cluster.drain()
-    cluster.freeze()
+class BareMember(Play):
+    """The example `bare` among three agents, without a key. Its system would dial from another address."""
+
+    @staticmethod
+    def scenario_for(random: Random) -> Json:
+        def seconds(kind: str) -> float:
+            return random.choice((0, 2, 5, 10)) if kind in STOPS else TOLERANCE + random.choice((4, 6, 15, 30))
+
+        faults = [(kind, 4) for kind in ("Leave", "Crash", "Freeze", "Suspend", "Partition")]
+        faults += [("Crash", node) for node in (1, 2, 3)]
+        return {"nodes": 4, "steps": in_turn(((kind, [node], seconds(kind)) for kind, node in faults), REST_SECONDS)}
+
+    def cast(self) -> list[Host]:
+        agents = [Agent(self.stage, node, label="") for node in (1, 2, 3)]
+        for agent in agents:
+            agent.flags = []
+        return [*agents, Bare(self.stage, 4)]
+
+    async def before_steps(self) -> None:
+        machine, other = self.cluster.hosts[-1].machine, networks.overlay_address(99)
+        await machine.ip(f"address add {other}/24 dev eth0")
+        await machine.ip(f"route replace {networks.OVERLAY_SUBNET} dev eth0 src {other}")
+        for agent in self.cluster.agents:
+            await firewall.set_on_host(agent.machine, "input", f"ip saddr {other} drop")
 
 
-PLAYS = {"bare": bare, "faults": faults, "restarts": restarts, "why": why}
+class Why(Play):
+    """Six agents fail in turn. Each fault lasts until an agent has reported its victim, and has been asked why."""
+
+    @staticmethod
+    def scenario_for(random: Random) -> Json:
+        kinds = [(kind, [1]) for kind in CAUSES if kind != "Suspend"] + [("Partition", [2, 3])]
+        deck = itertools.chain.from_iterable(random.sample(kinds, len(kinds)) for _ in itertools.count())
+        faults = [
+            (kind, sorted(random.sample(range(1, 7), random.choice(victims))), 1 if kind == "Crash" else TOLERANCE + 2)
+            for kind, victims in itertools.islice(deck, FAILURES_ASKED)
+        ]
+        return {"nodes": 6, "steps": in_turn(faults, REST_SECONDS)}
+
+    def cast(self) -> list[Host]:
+        return [Agent(self.stage, node) for node in range(1, 7)]
+
+    async def restart(self, host: Host) -> None:
+        if not host.is_up:
+            await self.hold(self.troubles[-1], 0)
+        await super().restart(host)
+
+    async def hold(self, trouble: Trouble, seconds: float) -> None:
+        victim = trouble.hosts[0].name
+        asker = self.random.choice([it for it in self.cluster.agents if it not in trouble.hosts])
+
+        async def has_failed() -> bool:
+            return asker.process.members[victim].status == "failed"
+
+        await until(f"{asker.process} lists {victim} as failed", has_failed)
+        await asyncio.sleep(1)
+        await asker.explain(victim, trouble.cause(), trouble.start, is_still_down=True)
+
+
+PLAYS: dict[str, type[Play]] = {"bare": BareMember, "restarts": Restarts, "why": Why}

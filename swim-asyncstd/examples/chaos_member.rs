@@ -5,8 +5,8 @@
 //! ```text
 //! event NAME                              replies whether the user event was accepted
 //! set KEY VALUE                           replies whether the value was accepted
-//! members                                 replies NAME=STATUS ...
-//! values NAME                             replies KEY=VERSION ...
+//! members                                 replies NAME,STATUS,ADDRESS,GENERATION[,KEY=VERSION ...] ...
+//! shutdown                                stops without a leave, and exits with 1 as the agent does
 //! ```
 //!
 //! It reports on standard output:
@@ -23,7 +23,7 @@ use core::time::Duration;
 use std::time::{Instant, UNIX_EPOCH};
 
 use futures_lite::FutureExt as _;
-use swim_driver::{Cluster, Event, Leader, Options, Runtime, Tls};
+use swim_driver::{Cluster, Event, Leader, MemberInfo, Options, Runtime, Tls};
 
 const USAGE: &str = "usage: tokio|smol|async-std NAME ADDRESS key|tls TOLERANCE_SECONDS VOTERS SEED ...";
 /// Time that the reader needs for a user event. After a burst, events therefore wait for it.
@@ -59,7 +59,9 @@ fn main() -> Result<(), Box<dyn Error>> {
 
 async fn serve<R: Runtime>(options: Options, voters: usize) -> Result<(), Box<dyn Error>> {
     let cluster = Cluster::<R>::start(options).await?;
-    cluster.runtime().spawn(lead(cluster.clone(), cluster.elect("job", voters)?));
+    if voters > 0 {
+        cluster.runtime().spawn(lead(cluster.clone(), cluster.elect("job", voters)?));
+    }
 
     let (input_open, input_ended) = async_std::channel::bounded::<()>(1);
     let commanded = cluster.clone();
@@ -110,14 +112,20 @@ fn execute<R: Runtime>(cluster: &Cluster<R>, command: &str) -> String {
     match command.split(' ').collect::<Vec<_>>()[..] {
         ["event", name] => cluster.user_event(name.as_bytes(), Some(b"payload"), false).is_ok().to_string(),
         ["set", key, value] => cluster.set(key, value).is_ok().to_string(),
-        ["members"] => cluster.members().iter().map(|it| format!("{}={} ", it.name, it.status.as_str())).collect(),
-        ["values", name] => {
-            let member = cluster.member(name.as_bytes());
-            let values = member.iter().flat_map(|member| member.values.iter());
-            values.map(|(key, value)| format!("{key}={} ", value[..VERSION_LEN].escape_ascii())).collect()
+        ["members"] => cluster.members().iter().map(describe).collect::<Vec<_>>().join(" "),
+        ["shutdown"] => {
+            let stopping = cluster.clone();
+            cluster.runtime().spawn(async move { stopping.shutdown().await });
+            String::new()
         }
         _ => format!("unknown command: {command}"),
     }
+}
+
+fn describe(member: &MemberInfo) -> String {
+    let generation = member.generation.map_or(0, |it| it.0);
+    let values = member.values.iter().map(|(key, value)| format!(",{key}={}", value[..VERSION_LEN].escape_ascii()));
+    format!("{},{},{},{generation}{}", member.name, member.status.as_str(), member.address, String::from_iter(values))
 }
 
 async fn sleep<R: Runtime>(cluster: &Cluster<R>, time: Duration) {
