@@ -5,9 +5,7 @@ from pathlib import Path
 from random import Random
 from time import time as now
 
-import delays
 from contention import throttle
-from figures import Figures
 from rig.process import Process
 from stage import Stage
 
@@ -81,15 +79,15 @@ async def send_load(stage: Stage) -> None:
         wait = random.expovariate(sum(RATES.values()))
         due = now() + wait
         await sleep(wait)
-        stage.figures.note(due, "host", now() - due)
+        stage.oversleeps[-1] = max(stage.oversleeps[-1], now() - due)
         sender = stage.slots[random.randrange(stage.setup.members)]
         (kind,) = random.choices(list(RATES), weights=list(RATES.values()))
         if sender.is_running():
             sender.send(kind)
 
 
-async def play(stage: Stage, scenes: list[str], warm_up: float) -> Figures:
-    starts = stage.figures.starts
+async def play(stage: Stage, scenes: list[str], warm_up: float) -> None:
+    starts: list[float] = []
     try:
         await stage.start(range(stage.setup.members))
         async with TaskGroup() as tasks:
@@ -98,6 +96,7 @@ async def play(stage: Stage, scenes: list[str], warm_up: float) -> Figures:
             await sleep(warm_up)
             for scene in scenes:
                 starts.append(now())
+                stage.oversleeps.append(0)
                 await SCENES[scene](stage)
                 stage.check_alive()
             starts.append(now())
@@ -108,5 +107,7 @@ async def play(stage: Stage, scenes: list[str], warm_up: float) -> Figures:
     finally:
         Process.kill_all()
         Path("scenes").write_text("".join(f"{at:.3f} {scene}\n" for at, scene in zip(starts, [*scenes, "end"])))
-    delays.note_all(stage.figures, stage.processes)
-    return stage.figures
+    for at in starts:
+        stage.history.add("Round", at)
+    for process in stage.processes:
+        process.finish()

@@ -11,15 +11,16 @@ from dataclasses import dataclass
 from random import Random
 from time import time as now
 
-from figures import Figures
-from process import Absence, Process
+from process import Process
 from rig import firewall, networks
 from rig.agent import new_key
+from rig.history import History, duration
 from rig.hosts import Host
 
 SEEDS = 3
 VOTERS = 5
 ZONES = 3
+TERMS = dict.fromkeys(["aftermath", "leader_lag", "repeats"], duration(0))  # No figure depends on them.
 MODES = {
     "key": [f"-encrypt={new_key()}"],
     "tls": ["-tls-ca=tls/ca.pem", "-tls-cert=tls/member.pem", "-tls-key=tls/member-key.pem"],
@@ -50,7 +51,8 @@ class Stage:
         self.setup = setup
         self.hosts = hosts
         self.random = Random(setup.seed)
-        self.figures = Figures()
+        self.history = History({"seed": setup.seed, "nodes": setup.members}, TERMS)
+        self.oversleeps = [0.0]  # The longest of the script in the warm-up, and in each scene.
         self.processes: list[Process] = []
         self.slots: dict[int, Process] = {}
 
@@ -59,36 +61,39 @@ class Stage:
             name, host = self.successor(slot)
             is_throttled = slot >= self.setup.members - self.setup.throttled
             flags = self.setup.flags(slot, name)
-            self.slots[slot] = Process(len(self.processes), name, host, is_throttled, self.setup.program, flags)
+            self.slots[slot] = Process(self.history, name, host, is_throttled, self.setup.program, flags)
             self.processes.append(self.slots[slot])
             # Starting a process blocks, and the load must go on.
             await asyncio.sleep(0)
         for slot in slots:
             await self.slots[slot].subscribe()
 
-    async def stop(self, slots: Sequence[int], how: signal.Signals) -> None:
-        for slot in slots:
-            process = self.slots[slot]
+    async def stop(self, slots: Sequence[int], how: str) -> None:
+        """`how` is a variant of the history's `Stop`."""
+        processes = [self.slots[slot] for slot in slots]
+        for process in processes:
             process.ended = now()
-            process.child.send_signal(how)
+            process.child.send_signal(signal.SIGINT if how == "Leave" else signal.SIGKILL)
             process.child.send_signal(signal.SIGCONT)  # It may be throttled.
-        for slot in slots:
-            await self.slots[slot].wait_for_exit()
+            if how == "Leave":
+                self.history.add({"Stopping": process.id}, process.ended)
+        for process in processes:
+            await process.wait_for_exit()
+            at, code = (now(), process.child.returncode) if how == "Leave" else (process.ended, 0)
+            self.history.add({"Ended": {"process": process.id, "how": how, "exit_code": code}}, at)
 
     async def redeploy(self, slots: Sequence[int]) -> None:
-        began = now()
-        await self.stop(slots, signal.SIGINT)
-        self.figures.note(began, "leave", now() - began)
+        await self.stop(slots, "Leave")
         await self.start(slots)
 
     async def crash(self, slots: Sequence[int], seconds: float) -> None:
-        await self.stop(slots, signal.SIGKILL)
+        await self.stop(slots, "Crash")
         await asyncio.sleep(seconds)
         await self.start(slots)
 
     async def power_off(self, slots: Sequence[int], seconds: float) -> None:
         async with firewall.isolating([self.slots[slot].host.name for slot in slots]):
-            await self.stop(slots, signal.SIGKILL)
+            await self.stop(slots, "PowerOff")
             await asyncio.sleep(seconds)
         await self.start(slots)
 
@@ -96,18 +101,20 @@ class Stage:
         began = now()
         async with firewall.isolating([self.slots[slot].host.name for slot in slots]):
             await asyncio.sleep(seconds)
-            absence = Absence(began, now())
-        for slot in slots:
-            self.slots[slot].absences.add(absence)
+            self.note_fault("Cut", slots, began)
 
     async def pause(self, slot: int, seconds: float) -> None:
         process, began = self.slots[slot], now()
         process.is_paused = True
         process.child.send_signal(signal.SIGSTOP)
         await asyncio.sleep(seconds)
-        process.absences.add(Absence(began, now()))
+        self.note_fault("Pause", [slot], began)
         process.child.send_signal(signal.SIGCONT)
         process.is_paused = False
+
+    def note_fault(self, cause: str, slots: Sequence[int], began: float) -> None:
+        machines = [self.slots[slot].host.name for slot in slots]
+        self.history.add({"Fault": {"cause": cause, "machines": machines, "lasts": duration(now() - began)}}, began)
 
     def check_alive(self) -> None:
         for process in self.slots.values():

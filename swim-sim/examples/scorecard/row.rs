@@ -24,7 +24,7 @@ pub(crate) struct Row {
     kilobytes: Vec<f64>,
     packets: Vec<f64>,
     /// The sums of the members' counters that have grown.
-    pub(crate) counters: BTreeMap<&'static str, u64>,
+    pub(crate) counters: BTreeMap<String, u64>,
 }
 
 #[derive(Default)]
@@ -47,13 +47,13 @@ impl Longest {
 
 impl Row {
     /// Notes by how much the counters of one member have grown in this `time`.
-    pub(crate) fn note_counters(&mut self, growth: &BTreeMap<&'static str, u64>, time: Duration) {
+    pub(crate) fn note_counters(&mut self, growth: &BTreeMap<&str, u64>, time: Duration) {
         let datagrams = growth["datagrams_sent"];
         let bytes = growth["bytes_sent"] + DATAGRAM_HEADERS * datagrams + growth["stream_bytes_sent"];
         self.kilobytes.push(bytes as f64 / time.as_secs_f64() / 1e3);
         self.packets.push((datagrams + growth["tunnel_packets_sent"]) as f64 / time.as_secs_f64());
         for (name, count) in growth.iter().filter(|(_, count)| **count > 0) {
-            *self.counters.entry(name).or_default() += count;
+            *self.counters.entry((*name).to_owned()).or_default() += count;
         }
     }
 }

@@ -2,7 +2,8 @@
 
 use clap::ValueEnum;
 use futures_lite::future::or;
-use swim_sim::{Simulation, ms, secs};
+use swim_sim::scenario::Stop;
+use swim_sim::{ms, secs};
 
 use crate::stage::Stage;
 use crate::topology::Topology;
@@ -79,11 +80,11 @@ impl Scene {
             Self::Calm => sim.sleep(secs(if deployment.is_large() { 2 } else { 10 })).await,
             Self::Kill => {
                 for _ in 0..3 {
-                    stage.replace(&[stage.follower()], Simulation::crash, secs(2)).await;
+                    stage.replace(&[stage.follower()], Stop::Crash, secs(2)).await;
                     sim.sleep(secs(4)).await;
                 }
             }
-            Self::KillLeader => stage.replace(&[stage.leader().unwrap_or(0)], Simulation::crash, secs(5)).await,
+            Self::KillLeader => stage.replace(&[stage.leader().unwrap_or(0)], Stop::Crash, secs(5)).await,
             Self::PowerOff => power_off(stage).await,
             Self::Restarts | Self::Deploy => {
                 for first in 0..members.min(5) {
@@ -106,7 +107,7 @@ impl Scene {
             }
             Self::ZoneBlip => stage.cut(&zone, secs(2)).await,
             Self::ZoneCut => stage.cut(&zone, secs(15)).await,
-            Self::ZoneDown => stage.replace(&zone, Simulation::power_off, secs(15)).await,
+            Self::ZoneDown => stage.replace(&zone, Stop::PowerOff, secs(15)).await,
             Self::Pause => {
                 for _ in 0..3 {
                     stage.pause(stage.follower(), secs(2));
@@ -147,7 +148,7 @@ impl Scene {
 }
 
 async fn power_off(stage: &Stage<'_>) {
-    stage.replace(&[stage.follower()], Simulation::power_off, secs(15)).await;
+    stage.replace(&[stage.follower()], Stop::PowerOff, secs(15)).await;
 }
 
 /// Never returns.

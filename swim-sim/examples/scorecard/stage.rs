@@ -3,18 +3,21 @@
 //! A *slot* is a place in the deployment, which one process after another fills. The first three slots keep their
 //! names, and are the seeds. The voters are in the first slots too.
 
-use core::cell::{RefCell, RefMut};
+use core::cell::RefCell;
 use core::task::Poll;
 use core::time::Duration;
 use std::rc::Rc;
 
 use futures_lite::future::{or, poll_fn};
-use swim_driver::{Cluster, Leader, Options, Runtime as _};
+use swim_driver::{Leader, Options};
+use swim_sim::history::{Cause, Entry, Fault, Measurement, Pid};
 use swim_sim::rng::Rng;
-use swim_sim::{Simulated, Simulation, ms, secs};
+use swim_sim::scenario::Stop;
+use swim_sim::{Simulation, ms, secs};
 
-use crate::book::{Absence, Book, KEY, Kind, Process};
+use crate::book::{Book, Kind};
 use crate::deployments::Deployment;
+use crate::programs::{self, Programs};
 use crate::row::Row;
 use crate::scenes::Scene;
 use crate::topology::Wiring;
@@ -23,20 +26,22 @@ use crate::topology::Wiring;
 /// printed.
 pub(crate) fn play(deployment: Deployment, scenes: &[Scene], seed: u64, shown_above: Option<Duration>) -> Vec<Row> {
     swim_sim::run(seed, async |sim| {
-        let stage = Stage::new(sim, deployment, seed, Book::new(sim.clock(), shown_above));
+        let stage = Stage::new(sim, deployment, seed, Book::new(shown_above));
         stage.start(&Vec::from_iter(0..deployment.members), false).await;
         sim.sleep(secs(if deployment.is_large() { 10 } else { 30 })).await;
         let script = async {
             sim.sleep(secs(1)).await;
             for scene in scenes {
-                stage.book.borrow_mut().begin_row(sim.clock());
+                stage.programs.borrow_mut().begin_row(sim.clock());
                 scene.play(&stage).await;
             }
-            stage.book.borrow_mut().begin_row(sim.clock());
+            stage.programs.borrow_mut().begin_row(sim.clock());
         };
         or(script, or(stage.keep_load(!seed), stage.watch_leader())).await;
         sim.sleep(secs(if deployment.is_large() { 2 } else { 10 })).await;
-        stage.book.borrow_mut().close()
+        let mut programs = stage.programs.borrow_mut();
+        programs.all.clear();
+        programs.book.close()
     })
 }
 
@@ -44,7 +49,7 @@ pub(crate) fn play(deployment: Deployment, scenes: &[Scene], seed: u64, shown_ab
 pub(crate) struct Stage<'a> {
     pub(crate) sim: &'a Simulation,
     pub(crate) deployment: Deployment,
-    book: Rc<RefCell<Book>>,
+    programs: Rc<RefCell<Programs>>,
     /// The present name of each slot.
     names: RefCell<Vec<String>>,
     wiring: RefCell<Wiring>,
@@ -57,7 +62,7 @@ impl<'a> Stage<'a> {
         let stage = Self {
             sim,
             deployment,
-            book: Rc::new(book.into()),
+            programs: Rc::new(Programs { began: sim.clock(), book, all: Vec::new() }.into()),
             names: RefCell::default(),
             wiring: Wiring::new(deployment.topology, &mut sim.network()).into(),
             rng: Rng::new(seed).into(),
@@ -73,7 +78,7 @@ impl<'a> Stage<'a> {
                 self.names.borrow_mut()[slot] = self.new_name();
             }
             let name = self.name(slot);
-            if self.book.borrow().latest(name.as_bytes()).is_some() {
+            if self.latest(slot).is_some() {
                 self.sim.restart(&name);
             } else {
                 self.add_machine(slot);
@@ -86,12 +91,12 @@ impl<'a> Stage<'a> {
     /// Lets these members leave and shut down, side by side.
     pub(crate) async fn leave(&self, slots: &[usize]) {
         let leave = async |slot| {
-            let began = self.sim.clock();
-            self.process(slot).ended = Some(began);
-            let cluster = self.process(slot).cluster.clone();
+            let process = self.id(slot);
+            self.note(Entry::Stopping(process));
+            let cluster = self.programs.borrow().all[process].cluster.clone();
             // A leave that is not confirmed shows in its time, and in `gone`.
             let _ = cluster.leave().await;
-            self.book.borrow_mut().row().leave.note(self.sim.clock() - began);
+            self.note(Entry::Ended { process, how: Stop::Leave, exit_code: 0 });
             cluster.shutdown().await;
             self.sim.crash(&self.name(slot));
         };
@@ -103,10 +108,11 @@ impl<'a> Stage<'a> {
         .await;
     }
 
-    /// Ends these members with `end`, and starts their successors after `time`.
-    pub(crate) async fn replace(&self, slots: &[usize], end: fn(&Simulation, &str), time: Duration) {
+    /// Ends these members by a crash or a loss of power, and starts their successors after `time`.
+    pub(crate) async fn replace(&self, slots: &[usize], how: Stop, time: Duration) {
         for &slot in slots {
-            self.process(slot).ended = Some(self.sim.clock());
+            self.note(Entry::Ended { process: self.id(slot), how, exit_code: 0 });
+            let end = if how == Stop::PowerOff { Simulation::power_off } else { Simulation::crash };
             end(self.sim, &self.name(slot));
         }
         self.sim.sleep(time).await;
@@ -114,18 +120,14 @@ impl<'a> Stage<'a> {
     }
 
     pub(crate) fn pause(&self, slot: usize, time: Duration) {
-        let now = self.sim.clock();
-        self.process(slot).absences.push(Absence { time: now..now + time, is_pause: true });
+        self.note_fault(Cause::Pause, vec![self.name(slot)], time);
         self.sim.pause(&self.name(slot), time);
     }
 
     /// Separates these members from the others for some time.
     pub(crate) async fn cut(&self, slots: &[usize], time: Duration) {
-        let now = self.sim.clock();
-        for &slot in slots {
-            self.process(slot).absences.push(Absence { time: now..now + time, is_pause: false });
-        }
         let names = Vec::from_iter(slots.iter().map(|slot| self.name(*slot)));
+        self.note_fault(Cause::Cut, names.clone(), time);
         self.sim.partition(&[&Vec::from_iter(names.iter().map(String::as_str))]);
         self.sim.sleep(time).await;
         self.sim.heal();
@@ -134,15 +136,16 @@ impl<'a> Stage<'a> {
     /// Sends events as fast as they are accepted, for a minute at most. Their delays count from the start of the burst.
     pub(crate) async fn burst(&self, slot: usize, count: usize) {
         let sender = self.id(slot);
-        let began = self.sim.clock();
-        for _ in 0..count {
-            while !self.book.borrow_mut().send(began, sender, Kind::Event) {
-                if self.sim.clock() >= began + secs(60) {
-                    self.book.borrow_mut().row().refused += 1;
-                    break;
+        let began = self.now();
+        'events: for _ in 0..count {
+            while !self.send(sender, Kind::Event) {
+                if self.now() >= began + secs(60) {
+                    self.note(Entry::Refused(sender));
+                    continue 'events;
                 }
                 self.sim.sleep(ms(1)).await;
             }
+            self.note(Entry::Measured(sender, Measurement::Waited(began)));
         }
     }
 
@@ -155,10 +158,8 @@ impl<'a> Stage<'a> {
     }
 
     /// The process in a slot, if it is ready and runs at this moment.
-    pub(crate) fn running(&self, slot: usize) -> Option<usize> {
-        let book = self.book.borrow();
-        let id = book.latest(self.names.borrow()[slot].as_bytes())?;
-        book.processes[id].is_running(self.sim.clock()).then_some(id)
+    pub(crate) fn running(&self, slot: usize) -> Option<Pid> {
+        self.latest(slot).filter(|id| self.programs.borrow().book.is_running(*id, self.now()))
     }
 
     pub(crate) fn leader(&self) -> Option<usize> {
@@ -172,16 +173,32 @@ impl<'a> Stage<'a> {
     }
 
     fn leads(&self, slot: usize) -> bool {
-        self.running(slot).is_some() && self.process(slot).leader.as_ref().is_some_and(Leader::is_local)
+        self.running(slot)
+            .is_some_and(|id| self.programs.borrow().all[id].leader.as_ref().is_some_and(Leader::is_local))
     }
 
-    fn id(&self, slot: usize) -> usize {
-        self.book.borrow().latest(self.names.borrow()[slot].as_bytes()).expect("the slot has been started")
+    fn latest(&self, slot: usize) -> Option<Pid> {
+        self.programs.borrow().book.latest(&self.names.borrow()[slot])
     }
 
-    fn process(&self, slot: usize) -> RefMut<'_, Process> {
-        let id = self.id(slot);
-        RefMut::map(self.book.borrow_mut(), |book| &mut book.processes[id])
+    fn id(&self, slot: usize) -> Pid {
+        self.latest(slot).expect("the slot has been started")
+    }
+
+    fn now(&self) -> Duration {
+        self.sim.clock() - self.programs.borrow().began
+    }
+
+    fn note(&self, entry: Entry) {
+        self.programs.borrow_mut().note(self.sim.clock(), entry);
+    }
+
+    fn note_fault(&self, cause: Cause, machines: Vec<String>, lasts: Duration) {
+        self.note(Entry::Fault(Fault { cause, machines, bridge: None, lasts }));
+    }
+
+    fn send(&self, sender: Pid, kind: Kind) -> bool {
+        self.programs.borrow_mut().send(self.sim.clock(), sender, kind)
     }
 
     fn new_name(&self) -> String {
@@ -198,8 +215,8 @@ impl<'a> Stage<'a> {
             options.config.zone = topology.zone(slot).map(|zone| format!("zone-{zone}"));
         }
         let voters = (slot < voters).then_some(voters);
-        let book = self.book.clone();
-        self.sim.node(&name, move |runtime| member(runtime, book.clone(), options.clone(), voters));
+        let all = self.programs.clone();
+        self.sim.node(&name, move |runtime| programs::run(runtime, all.clone(), options.clone(), voters));
         let address = self.sim.address(&name);
         self.wiring.borrow_mut().add(&mut self.sim.network(), address, slot);
     }
@@ -217,47 +234,28 @@ impl<'a> Stage<'a> {
             let slot = rng.below(members as u64) as usize;
             let kind = if rng.chance(f64::from(events) / rate) { Kind::Event } else { Kind::Value };
             let Some(sender) = self.running(slot) else { continue };
-            let mut book = self.book.borrow_mut();
-            if !book.send(self.sim.clock(), sender, kind) {
-                book.row().refused += 1;
+            if !self.send(sender, kind) {
+                self.note(Entry::Refused(sender));
             }
         }
     }
 
-    /// Adds up the time without a leader. Never returns.
+    /// Notes which member leads. Never returns.
     async fn watch_leader(&self) {
         const STEP: Duration = ms(5);
-        let mut leader = None;
         loop {
-            self.sim.sleep(STEP).await;
-            if !leader.is_some_and(|slot| self.leads(slot)) {
-                leader = self.leader();
+            let Some(slot) = self.leader() else {
+                self.sim.sleep(STEP).await;
+                continue;
+            };
+            let leader = self.id(slot);
+            self.note(Entry::Measured(leader, Measurement::Leading(true)));
+            while self.leads(slot) {
+                self.sim.sleep(STEP).await;
             }
-            if leader.is_none() {
-                self.book.borrow_mut().row().leaderless += STEP;
-            }
+            self.note(Entry::Measured(leader, Measurement::Leading(false)));
         }
     }
-}
-
-/// The program of a member.
-async fn member(runtime: Simulated, book: Rc<RefCell<Book>>, mut options: Options, voters: Option<usize>) {
-    options.config.values.insert(KEY.into(), book.borrow().initial_value().into());
-    let cluster = Cluster::<Simulated>::start(options).await.expect("the options are valid");
-    let mut events = cluster.events();
-    let leader = voters.map(|size| cluster.elect_without_snapshot("leader", size));
-    let own = book.borrow_mut().add(runtime.now(), cluster.clone(), leader);
-    let become_ready = async {
-        cluster.synced().await;
-        book.borrow_mut().processes[own].ready = Some(runtime.now());
-        core::future::pending().await
-    };
-    let listen = async {
-        while let Some(event) = events.next().await {
-            book.borrow_mut().note(runtime.now(), own, event);
-        }
-    };
-    or(become_ready, listen).await;
 }
 
 const SEEDS: usize = 3;
