@@ -167,7 +167,7 @@ class Release(unittest.TestCase):
 
 
 class StartArchive(unittest.TestCase):
-    """`.ci/full archives` runs .ci/start-archive with the real agent. Here a script plays it."""
+    """`.ci/full artefacts` runs .ci/start-archive with the real agent. Here a script plays it."""
 
     AGENT = """#!/bin/sh
         cd "${0%/*}"

@@ -6,7 +6,7 @@ use std::process::Command;
 /// Serf's agent finds ours by mDNS, and ours finds Serf's. In each case, only the agent that starts second is checked.
 /// The first one sends its query before the second one exists, and repeats it only after a minute.
 #[test]
-#[ignore = "discovery: needs a network namespace, iproute2, and an answer to a single query"]
+#[ignore = "alone: needs a network namespace, iproute2, and an answer to a single query"]
 fn both_find_each_other() {
     // The script runs in a PID namespace of its own. When the script ends, the kernel kills all other processes in that
     // namespace, such as the agents.

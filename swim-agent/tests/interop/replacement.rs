@@ -7,7 +7,7 @@ use std::process::Command;
 /// addresses byte by byte. If our agent took its place and announced the same address in 4 bytes, the other agents
 /// would ignore the tags of our agent. If they declared it failed, they would also ignore its refutation.
 #[test]
-#[ignore = "interop: needs a network namespace and iproute2"]
+#[ignore = "namespaces: needs a network namespace and iproute2"]
 fn a_killed_agent_is_replaced_by_the_other_program() {
     // The script runs in a PID namespace of its own. When the script ends, the kernel kills all other processes in that
     // namespace, such as the agents.

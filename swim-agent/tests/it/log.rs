@@ -155,7 +155,8 @@ fn lines_that_others_depend_on() {
 
 /// When packets are refused, the log names their sender, but at most once a minute for each IP address.
 #[test]
-#[ignore = "linux: needs more loopback addresses than 127.0.0.1"]
+#[cfg(target_os = "linux")]
+#[ignore = "heavy: needs more loopback addresses than 127.0.0.1"]
 fn refusals_are_said_once_a_minute() {
     let mut agent = Agent::start("a", &["-wire=serf", "-log-level=warn"]);
     // The packet contains two pings, but the agent accepts only one request in each packet.

@@ -53,7 +53,7 @@ req -key pkcs8-key.pem -CA root-1.crt -CAkey root-1.key -subj /CN=swim $both -ou
 "#;
 
 #[test]
-#[ignore = "linux: needs openssl 3"]
+#[ignore = "heavy: needs openssl 3"]
 fn its_files_work() {
     let directory = Directory::new("openssl");
     let made = shell(&directory, MAKE);
@@ -83,7 +83,7 @@ fn its_files_work() {
 }
 
 #[test]
-#[ignore = "linux: needs openssl 3"]
+#[ignore = "heavy: needs openssl 3"]
 fn it_accepts_ours_and_needs_a_certificate() {
     let ca = authority(&["a", "b", "c"]);
     assert_eq!(tls(ca.path(), &["-revoke", "c"]).code, Some(0));

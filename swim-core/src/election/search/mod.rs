@@ -100,7 +100,7 @@ fn the_invariants_hold_on_short_paths() {
 }
 
 #[test]
-#[ignore = "search"]
+#[ignore = "slow"]
 fn the_invariants_hold_on_long_paths() {
     search(1, 50_000);
 }
