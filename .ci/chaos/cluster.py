@@ -27,7 +27,6 @@ class Cluster:
         self.agents = [host for host in hosts if isinstance(host, Agent)]
         self.credentials = Credentials([host.name for host in hosts])
         self.looked = asyncio.Condition()
-        self.hiccups: set[Host] = set()  # Those that are frozen, but too briefly for a fault.
 
     async def start(self) -> None:
         await shell(f"cc -O2 -shared -fPIC -o clock.so '{CLOCK}' -ldl")
@@ -66,7 +65,7 @@ class Cluster:
                 await asyncio.wait_for(asyncio.gather(*(host.sample() for host in asked)), ANSWER_SECONDS)
             except TimeoutError:
                 continue
-            if not self.hiccups and all(host in asked for host in self.hosts if host.is_ready()):
+            if all(host in asked for host in self.hosts if host.is_ready()):
                 self.record.add("Look")
                 async with self.looked:
                     self.looked.notify_all()

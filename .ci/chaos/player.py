@@ -15,11 +15,10 @@ from embedded import RUNTIMES, Embedded
 from host import Host, Stage
 from rig import firewall
 from rig.networks import overlay_address
-from scenario import NODES, STOPS, TOLERANCE, Step
+from scenario import NODES, STOPS, Step
 
 REPAIR_SECONDS = 40  # The bound of the rule `event-or-missed`.
 VALUE_SECONDS, QUERY_SECONDS = 0.85, 2  # The time between two values, and between two turns to ask a query.
-WAKING_SECONDS = 0.5  # After a hiccup, a member first reads what has arrived.
 BURST, BURST_CHANCE = 400, 0.001
 # The faults of which `swim why` can tell, with their causes in the history.
 CAUSES = {
@@ -127,7 +126,7 @@ class Player:
             await host.publish(f"k{random.randrange(3)}", next(versions), random.choice((10, 10, 500, 5000)))
 
         async def ask(host: Host) -> None:
-            if isinstance(host, Agent) and not self.cluster.hiccups:
+            if isinstance(host, Agent):
                 await host.query(self.cluster.agents)
 
         async with asyncio.TaskGroup() as tasks:
@@ -239,20 +238,13 @@ class Player:
 
     async def pause(self, trouble: Trouble, seconds: float) -> None:
         (host,) = trouble.hosts
-        async with AsyncExitStack() as stack:
-            if seconds < TOLERANCE:
-                self.cluster.hiccups.add(host)
-                stack.callback(self.cluster.hiccups.remove, host)
-            else:
-                stack.enter_context(self.record.fault("Pause", [host.name]))
+        with self.record.fault("Pause", [host.name]):
             if trouble.kind == "Suspend":
                 async with firewall.dropping(*firewall.border([host.name]), also_arp=True):
                     await host.hold_clock(seconds)
             else:
                 await self.hold(trouble, seconds)
             host.thaw()
-            if seconds < TOLERANCE:
-                await asyncio.sleep(WAKING_SECONDS)
 
     async def cut(self, trouble: Trouble, seconds: float) -> None:
         names = [host.name for host in trouble.hosts]

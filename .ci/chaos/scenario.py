@@ -20,6 +20,7 @@ SUPPORTED = (
 BOUNDS = {"crash": 1.5, "silence": TOLERANCE + 7, "comeback": 4, "news": 10, "last_event": 10}
 TERMS = {
     "aftermath": duration(10),
+    "tolerance": duration(TOLERANCE),
     "leader_lag": duration(1),
     "repeats": duration(1),
     "watched": {name: duration(seconds) for name, seconds in BOUNDS.items()},

@@ -218,6 +218,11 @@ pub enum News {
     IsolationOver,
     Conflict,
     Query(Message),
+    /// A watch shows a member with another generation than before.
+    Generation {
+        member: String,
+        generation: u64,
+    },
     /// A watch or a stream shows a new version of a member's value, or its removal.
     Value {
         member: String,

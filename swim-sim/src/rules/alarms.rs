@@ -13,7 +13,7 @@ use crate::secs;
 /// The observer says that this member has failed, is leaving or has left.
 pub(super) fn true_failed(facts: &Facts, report: &mut Report, observer: &Process, member: &Listed) {
     if !observer.start.is_old {
-        let reached = subject(facts, observer, member).filter(|it| facts.connects(observer, it));
+        let reached = subject(facts, observer, member).filter(|it| facts.hears(observer, it));
         let seen = reached.map(|it| format!("{} reports {} as {}", observer.name(), it.name(), member.status));
         report.forbid("true-failed", seen);
     }
@@ -26,7 +26,7 @@ pub(super) fn isolated_first(facts: &Facts, report: &mut Report, observer: &Proc
         && fault.machines == [victim.start.machine.as_str()]
         && fault.bridge.is_none()
         && victim.started < *began
-        && facts.now <= *began + fault.lasts;
+        && facts.now - *began <= fault.lasts;
     if is_cut_off && facts.setting.unequal == Unequal::Nothing {
         let seen = || format!("{} was told that {} failed, which is not `Isolated`", observer.name(), victim.name());
         report.forbid("isolated-first", (!victim.is_isolated).then(seen));
@@ -35,8 +35,7 @@ pub(super) fn isolated_first(facts: &Facts, report: &mut Report, observer: &Proc
 
 pub(super) fn true_isolated(facts: &mut Facts, report: &mut Report, id: Pid) {
     let (own, size) = (&facts.processes[id], facts.running().count());
-    let reached =
-        Vec::from_iter(facts.running().filter(|it| it.id != id && it.is_with(own) && facts.connects(own, it)));
+    let reached = Vec::from_iter(facts.running().filter(|it| it.id != id && it.is_with(own) && facts.hears(own, it)));
     if own.is_witness() && (size <= SMALL_CLUSTER || reached.len() * 3 >= size) {
         let is_known = |it: &Process| own.known.get(it.name()).is_some_and(|known| known.live.is_some());
         let peer = reached.iter().find(|it| facts.now - it.started > JOINING && is_known(it));
@@ -61,11 +60,13 @@ fn subject<'a>(facts: &'a Facts, observer: &Process, member: &Listed) -> Option<
     if let Some(id) = member.process {
         return (peer.id == id).then_some(peer);
     }
-    // Without a generation, the entry may be late news of an earlier process.
-    let is_meant = |earlier: &Process| match earlier.ended {
-        Some((_, Stop::Leave)) => member.status == Status::Left && facts.now - peer.started < LEAVE_NEWS,
-        Some((ended, _)) => member.status == Status::Failed && facts.now - ended < FAILURE_NEWS,
-        None => false,
+    // Without a generation, the entry may be late news of an earlier process, also one that has waited in a socket.
+    let has_woken = !facts.hears(peer, observer);
+    let is_meant = |earlier: &Process| {
+        let Some((ended, how)) = earlier.ended else { return false };
+        let is_sudden = how.is_sudden() && facts.now - ended < FAILURE_NEWS;
+        let is_orderly = facts.now - peer.started < STOP_NEWS || has_woken && facts.now - ended < FAILURE_NEWS;
+        member.status == if how == Stop::Leave { Status::Left } else { Status::Failed } && (is_sudden || is_orderly)
     };
     (!facts.named(&member.name).any(is_meant)).then_some(peer)
 }
@@ -74,5 +75,5 @@ fn subject<'a>(facts: &'a Facts, observer: &Process, member: &Listed) -> Option<
 const SMALL_CLUSTER: usize = 22;
 /// A younger process may not have joined yet.
 const JOINING: Duration = secs(30);
-const LEAVE_NEWS: Duration = secs(3);
+const STOP_NEWS: Duration = secs(3);
 const FAILURE_NEWS: Duration = secs(60);

@@ -24,9 +24,8 @@ pub(super) struct Inbox {
 struct Account {
     /// By sender.
     logs: BTreeMap<Pid, Log>,
-    /// How many events were reported as missed without an origin.
-    unnamed: u64,
-    last_unnamed: Duration,
+    /// When how many events were reported as missed without an origin.
+    unnamed: Vec<(Duration, u64)>,
     /// When the present process has got which event.
     receipts: Vec<(Duration, Pid, u64)>,
 }
@@ -37,6 +36,8 @@ struct Log {
     marks: Vec<Mark>,
     /// When a gap has last ended because its sender was out of reach. All holes behind it end with it.
     given_up: Option<Duration>,
+    /// The last number that was settled when the present process started.
+    inherited: u64,
 }
 
 #[derive(Clone, Copy, Default, PartialEq)]
@@ -53,12 +54,16 @@ impl Inbox {
     pub(super) fn resume(earlier: Option<Self>, start: &Start, now: Duration) -> Self {
         let mut inbox = earlier.unwrap_or_else(|| Self { first_started: now, ..Self::default() });
         inbox.accounts.resize_with(start.consumers.len(), Account::default);
+        for log in inbox.accounts.iter_mut().flat_map(|account| account.logs.values_mut()) {
+            log.inherited = log.marks.iter().rposition(|mark| SETTLED.contains(mark)).unwrap_or(0) as u64;
+        }
         inbox
     }
 
-    /// How many events were reported to the first consumer without an origin, if the last report came after `since`.
+    /// How many events were reported to the first consumer without an origin after `since`.
     pub(super) fn unnamed(&self, since: Duration) -> u64 {
-        self.accounts.first().filter(|it| it.last_unnamed > since).map_or(0, |it| it.unnamed)
+        let reports = self.accounts.iter().take(1).flat_map(|it| &it.unnamed);
+        reports.filter(|(at, _)| *at > since).fold(0, |sum, (_, count)| count.saturating_add(sum))
     }
 
     fn mark(&self, consumer: usize, sender: Pid, number: u64) -> Mark {
@@ -70,6 +75,10 @@ impl Inbox {
     fn last(&self, consumer: usize, sender: Pid, marks: &[Mark]) -> u64 {
         let log = self.accounts[consumer].logs.get(&sender);
         log.and_then(|log| log.marks.iter().rposition(|mark| marks.contains(mark))).unwrap_or(0) as u64
+    }
+
+    fn inherited(&self, consumer: usize, sender: Pid) -> u64 {
+        self.accounts[consumer].logs.get(&sender).map_or(0, |log| log.inherited)
     }
 
     fn set(&mut self, consumer: usize, sender: Pid, numbers: Range<u64>, mark: Mark) -> &mut Log {
@@ -142,8 +151,7 @@ pub(super) fn receive(facts: &mut Facts, report: &mut Report, id: Pid, consumer:
             }
         }
     } else if event.is_none() {
-        let account = &mut facts.processes[id].inbox.accounts[consumer];
-        (account.unnamed, account.last_unnamed) = (account.unnamed.saturating_add(count), facts.now);
+        facts.processes[id].inbox.accounts[consumer].unnamed.push((facts.now, count));
     }
     facts.processes[id].heard.extend(event);
 }
@@ -207,6 +215,7 @@ fn may_miss(facts: &Facts, process: &Process, sender: &Process, numbers: Range<u
     let was_starting = process.start.consumers.contains(&Consumer::Handler)
         && process.start.consumers[0] != Consumer::Prompt
         && numbers.end - numbers.start == 1
+        && facts.now - process.started < GAP_WAIT
         && ended.is_some_and(|(at, how)| how.is_sudden() && sender.sent[numbers.start as usize - 1].0 <= at);
     sender.ended.is_some()
         || facts.is_forgetful()
@@ -217,7 +226,7 @@ fn may_miss(facts: &Facts, process: &Process, sender: &Process, numbers: Range<u
 
 /// Whether a later event may have waited for this one until the process gave it up.
 fn is_overtaken(facts: &Facts, process: &Process, sender: &Process, number: u64) -> bool {
-    let is_reached = sender.ended.is_none() && facts.connects(process, sender);
+    let is_reached = sender.ended.is_none() && facts.hears(process, sender) && facts.hears(sender, process);
     !is_reached && sender.sent.get(number as usize - 1).is_some_and(|(sent, _)| facts.now - *sent >= GAP_WAIT)
 }
 
@@ -257,7 +266,7 @@ pub(super) fn close(facts: &mut Facts, id: Pid, how: Stop) {
         let mut receipts = core::mem::take(&mut inbox.accounts[consumer].receipts);
         for (sender, end) in ends.iter().enumerate().filter(|(_, end)| **end > 1) {
             if start.is_old {
-                inbox.set(consumer, sender, 1..*end, Mark::Unsure);
+                inbox.set(consumer, sender, inbox.inherited(consumer, sender) + 1..*end, Mark::Unsure);
             } else if is_killed && *kind == Consumer::Stream {
                 let on_their_way = inbox.last(consumer, sender, &SETTLED) + 1..*end;
                 inbox.set(consumer, sender, on_their_way, Mark::Unsure);
@@ -277,18 +286,31 @@ pub(super) fn close(facts: &mut Facts, id: Pid, how: Stop) {
 
 pub(super) fn caught_up(all_consumers: bool) -> Option<Duty> {
     Duty::of("event-or-missed", move |facts| {
-        let ends = Vec::from_iter(facts.processes.iter().map(|sender| remembered(facts, sender) + 1));
+        let lasts = Vec::from_iter(facts.processes.iter().map(|sender| remembered(facts, sender)));
         facts.any(|it| {
-            (0..it.start.consumers.len()).take(if all_consumers { usize::MAX } else { 1 }).find_map(|consumer| {
-                let senders = facts.processes.iter().filter(|sender| ends[sender.id] > 1 && !it.start.is_old);
-                let mut all = senders.flat_map(|sender| {
-                    lacking(facts, it, consumer, sender, ends[sender.id]).map(|number| (sender.name(), number))
-                });
-                let (sender, number) = all.nth(it.inbox.accounts[consumer].unnamed as usize)?;
-                Some(format!("has no word of event {number} of {sender} for consumer {consumer}"))
-            })
+            let mut consumers = (0..it.start.consumers.len()).take(if all_consumers { usize::MAX } else { 1 });
+            consumers.find_map(|consumer| unaccounted(facts, it, consumer, &lasts))
         })
     })
+}
+
+/// An event up to the `lasts` of its sender that a consumer lacks, and for which no report without an origin can stand.
+fn unaccounted(facts: &Facts, process: &Process, consumer: usize, lasts: &[u64]) -> Option<String> {
+    let mut all = Vec::new();
+    for sender in facts.processes.iter().filter(|sender| lasts[sender.id] > 0) {
+        // The last release answers only for what its predecessors have skipped.
+        let last = if process.start.is_old { process.inbox.inherited(consumer, sender.id) } else { lasts[sender.id] };
+        let numbers = lacking(facts, process, consumer, sender, last + 1);
+        all.extend(numbers.map(|number| (sender.sent[number as usize - 1].0, sender.name(), number)));
+    }
+    all.sort_unstable();
+    let mut reports = process.inbox.accounts[consumer].unnamed.clone();
+    let (_, sender, number) = all.into_iter().find(|(sent, ..)| {
+        let fits =
+            |(at, left): &&mut (Duration, u64)| *left > 0 && at.checked_sub(*sent).is_some_and(|it| it < REPORTED);
+        reports.iter_mut().find(fits).map(|(_, left)| *left -= 1).is_none()
+    })?;
+    Some(format!("has no word of event {number} of {sender} for consumer {consumer}"))
 }
 
 /// The highest number of a sender that some member remembers.
@@ -321,3 +343,5 @@ const GAP_WAIT: Duration = secs(30);
 const OLD: Duration = secs(60);
 const RETENTION: Duration = secs(3600);
 const DAY: Duration = secs(24 * 3600);
+/// A report without an origin stands only for events of this age, which allows for a round of faults.
+const REPORTED: Duration = secs(150);

@@ -80,7 +80,11 @@ impl Facts {
         let earlier = start.resumes.map(|earlier| &mut self.processes[earlier]);
         let values = earlier.as_ref().filter(|_| start.keeps_values).map(|it| it.values.kept()).unwrap_or_default();
         let joined = earlier.as_ref().and_then(|it| it.joined);
-        let inbox = Inbox::resume(earlier.map(|it| core::mem::take(&mut it.inbox)), &start, self.now);
+        let inbox = Inbox::resume(
+            earlier.map(|it| core::mem::replace(&mut it.inbox, Inbox::resume(None, &it.start, self.now))),
+            &start,
+            self.now,
+        );
         self.running.insert(id);
         self.by_name.entry(start.name.clone()).or_default().push(id);
         self.processes.push(Process { id, start, started: self.now, joined, inbox, values, ..Process::default() });
@@ -148,20 +152,21 @@ impl Facts {
         self.faults_of_round().any(|(_, fault)| fault.machines.is_empty())
     }
 
-    /// Whether every fault that may have separated two processes is well over.
-    pub(super) fn connects(&self, a: &Process, b: &Process) -> bool {
+    /// Whether every fault that may have kept `a` from hearing `b` is well over. Its own pause is none.
+    pub(super) fn hears(&self, a: &Process, b: &Process) -> bool {
         let machines = [&a.start.machine, &b.start.machine];
         let separates = |fault: &Fault| {
             let [a, b] = machines.map(|machine| fault.machines.contains(machine));
             let is_bridged = machines.iter().any(|machine| fault.bridge.as_ref() == Some(machine));
             if fault.cause == Cause::Pause {
-                return (a || b) && fault.lasts >= self.terms.tolerance;
+                return b && fault.lasts >= self.terms.tolerance;
             }
             fault.machines.is_empty() || !is_bridged && a != b
         };
-        self.faults
-            .iter()
-            .all(|(began, fault)| *began + fault.lasts + self.terms.aftermath < self.now || !separates(fault))
+        let is_over = |began: &Duration, fault: &Fault| {
+            self.now.saturating_sub(*began).saturating_sub(fault.lasts) > self.terms.aftermath
+        };
+        self.faults.iter().all(|(began, fault)| is_over(began, fault) || !separates(fault))
     }
 
     /// Whether the guarantees apply, which are only for the native protocol.

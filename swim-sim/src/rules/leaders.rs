@@ -32,7 +32,8 @@ pub(super) fn sight(facts: &mut Facts, report: &mut Report, process: Pid, token:
     }
 }
 
-pub(super) fn has_leader(away: Vec<String>) -> Option<Duty> {
+pub(super) fn has_leader(facts: &Facts, away: Vec<String>) -> Option<Duty> {
+    let opened = facts.now;
     Duty::of("has-leader", move |facts| {
         let is_present = |it: &&Process| it.start.votes.is_some() && !away.contains(&it.start.machine);
         let present = Vec::from_iter(facts.members().filter(is_present));
@@ -41,22 +42,26 @@ pub(super) fn has_leader(away: Vec<String>) -> Option<Duty> {
             it.start.is_mute || it.id == other.id || it.known.get(other.name()).is_some_and(|it| it.live.is_some())
         };
         let is_owed = present.len() * 2 > size && present.iter().all(|it| present.iter().all(|other| knows(it, other)));
-        let is_led = is_led(facts, facts.now.saturating_sub(facts.terms.leader_lag));
+        // Those that were away may be back at a later look.
+        let mut leaders = leaders(facts, facts.now.saturating_sub(facts.terms.leader_lag));
+        let is_led = leaders.any(|it| is_present(&it) || facts.now > opened);
         (is_owed && !is_led).then(|| format!("none of {} participants leads", present.len()))
     })
 }
 
 pub(super) fn quick_handover(facts: &Facts, leader: Pid, ready_after: Duration) -> Option<Duty> {
     let since = facts.processes[leader].stopped()?;
-    let is_ready = facts.running().chain([&facts.processes[leader]]).all(|it| it.started + ready_after < since);
+    let is_ready =
+        facts.running().chain([&facts.processes[leader]]).all(|it| since.saturating_sub(it.started) > ready_after);
     // Those that remain must be a majority of any size that a participant was given.
     if facts.is_obstructed() || !is_ready || facts.members().filter(|it| it.start.votes.is_some()).count() < 3 {
         return None;
     }
-    Duty::of("quick-handover", move |facts| (!is_led(facts, since)).then(|| "nobody leads".to_owned()))
+    Duty::of("quick-handover", move |facts| leaders(facts, since).next().is_none().then(|| "nobody leads".to_owned()))
 }
 
-/// Whether a running process has led since then.
-fn is_led(facts: &Facts, since: Duration) -> bool {
-    facts.leaderships.iter().any(|term| term.last >= since && facts.processes[term.process].ended.is_none())
+/// The running processes that have led since then.
+fn leaders(facts: &Facts, since: Duration) -> impl Iterator<Item = &Process> {
+    let terms = facts.leaderships.iter().filter(move |term| term.last >= since);
+    terms.map(|term| &facts.processes[term.process]).filter(|it| it.ended.is_none())
 }

@@ -22,6 +22,8 @@ pub(super) struct Known {
     joined: Option<Duration>,
     failed: Option<Duration>,
     restarted: Option<Duration>,
+    /// The highest generation that a watch has shown, and since when.
+    watched: Option<(u64, Duration)>,
 }
 
 /// Applies a member event.
@@ -71,6 +73,13 @@ pub(super) fn hear(facts: &mut Facts, report: &mut Report, id: Pid, member: &Lis
     }
 }
 
+pub(super) fn watch(facts: &mut Facts, id: Pid, member: String, generation: u64) {
+    let watched = &mut facts.processes[id].known.entry(member).or_default().watched;
+    if watched.is_none_or(|(highest, _)| highest < generation) {
+        *watched = Some((generation, facts.now));
+    }
+}
+
 /// Takes a sample of a list.
 pub(super) fn sample(facts: &mut Facts, report: &mut Report, id: Pid, mut list: Vec<Listed>) {
     // No event tells that a member is leaving.
@@ -101,7 +110,8 @@ pub(super) fn restart_seen(facts: &Facts, old: Pid) -> Option<Duty> {
         let known = witness(it, &name, since)?;
         let is_told = known.restarted >= Some(since) || !is_quick && known.joined >= Some(since);
         let is_listed = it.listed(&name).is_some_and(|member| member.process.is_none_or(|it| it == successor));
-        (!is_told || !is_listed).then(|| format!("has not seen {name} restart"))
+        (!is_told || !is_listed || known.watched.is_some_and(|(_, raised)| raised < since))
+            .then(|| format!("has not seen {name} restart"))
     };
     Duty::of("restart-seen", move |facts| facts.any(&unaware))
 }

@@ -112,8 +112,16 @@ impl Judge {
     pub fn read(head: &Head, entries: impl IntoIterator<Item = (Duration, Entry)>) -> Report {
         let mut judge = Self::new(head.scenario.setting, head.terms);
         entries.into_iter().for_each(|(at, entry)| judge.note(at, entry));
-        causes::mostly_known(&judge.facts, &mut judge.report);
-        judge.report
+        let Self { facts, duties, mut report } = judge;
+        for (rule, goal) in duties.iter().flat_map(|open| &open.duty.0) {
+            report.forbid(rule, goal(&facts).map(|seen| format!("at the end, {seen}")));
+        }
+        causes::mostly_known(&facts, &mut report);
+        if facts.setting.traffic.is_some_and(|it| it.count > 0) && facts.processes.iter().all(|it| it.heard.is_empty())
+        {
+            report.forbid("event-once", Some("no consumer has got any event".to_owned()));
+        }
+        report
     }
 
     /// Reads the next entry.
@@ -123,6 +131,11 @@ impl Judge {
     /// If the entry names a process that has not started, or a consumer that its process lacks.
     pub fn note(&mut self, at: Duration, entry: Entry) {
         (self.facts.now, self.report.now) = (at, at);
+        if self.facts.terms.watched.is_some() {
+            // If no look has come in time, the last samples count.
+            let is_overdue = |it: Deadline| !it.limit.is_zero() && at.saturating_sub(it.began) > it.limit;
+            self.duties.retain_mut(|open| !is_overdue(open.deadline) || !open.decide(&self.facts, &mut self.report));
+        }
         if self.facts.is_disturbed_by(&entry) {
             self.facts.disturbances += 1;
             // No bound holds through a further fault.
@@ -132,7 +145,7 @@ impl Judge {
         }
         if let Some(bounds) = self.facts.terms.watched {
             for (claim, delay, bound) in watch::claims(&self.facts, &entry, bounds) {
-                self.open(&claim, Deadline { began: at + delay, bound, limit: bound }, false);
+                self.open(&claim, Deadline { began: at.saturating_add(delay), bound, limit: bound }, false);
             }
         }
         let Self { facts, report, .. } = self;
@@ -202,6 +215,7 @@ fn told(facts: &mut Facts, report: &mut Report, process: Pid, news: News) {
         News::Query(query) => queries::once(facts, report, process, query),
         News::Value { member, key, version } => values::never_older(facts, report, process, (member, key), version),
         News::Isolated => alarms::true_isolated(facts, report, process),
+        News::Generation { member, generation } => members::watch(facts, process, member, generation),
         News::IsolationOver => facts.processes[process].is_isolated = false,
         News::Conflict => alarms::true_conflict(facts, report, process),
         News::Join(ref member)
@@ -254,7 +268,7 @@ fn duty(facts: &Facts, claim: &Claim) -> Option<Duty> {
         Claim::LoadFlows => load::flows(facts),
         Claim::NoneRefused { slow } => load::none_refused(facts, slow),
         Claim::LinkClear { percent, most } => load::link_clear(percent, most),
-        Claim::HasLeader { away } => leaders::has_leader(away),
+        Claim::HasLeader { away } => leaders::has_leader(facts, away),
         Claim::QuickHandover { leader, ready_after } => leaders::quick_handover(facts, leader, ready_after),
     }
 }

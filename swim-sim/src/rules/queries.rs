@@ -35,7 +35,7 @@ pub(super) fn answered(facts: &Facts, report: &mut Report, mut query: Query) {
     } else {
         (is_calm && !query.is_complete).then(|| format!("{asker} was not told that all have answered"))
     };
-    let took = facts.now - query.since;
+    let took = facts.now.saturating_sub(query.since);
     if is_calm && seen.is_none() && took > query.within {
         report.note_late("query-answered", format!("the answers took {took:?} instead of {:?}", query.within));
     }

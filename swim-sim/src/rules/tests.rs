@@ -175,10 +175,18 @@ const DOCTORED: &[(&str, Doctor)] = &[
     ("one-name",         |run| run.start(350.0, 2, None, Stream)),
     ("true-list",        |run| run.without(&[0], 206.0..=206.0)),
     ("quick-crash",      |run| run.without(&[0], 300.1..=300.1)),
+    ("quick-crash",      |run| run.stop(500.0, 2, Stop::Crash, 0).lists(509.0, &[0, AGAIN], [Alive, Alive, Failed])),
+    ("quick-crash",      |run| run.stop(500.0, 2, Stop::Crash, 0)),
     ("true-failed",      |run| run.add(50.0, Told(0, News::Failed(member(2, Failed))))),
     ("true-failed",      |run| run.add(50.0, Told(0, News::Leave(member(2, Left))))),
     ("true-failed",      |run| run.misreads(50.0, Listed { process: Some(2), ..member(2, Leaving) })),
     ("true-failed",      |run| run.fault(50.0, Cause::Pause, 4).add(53.0, Told(0, News::Failed(member(2, Failed))))),
+    ("true-failed",      |run| run.fault(30.0, Cause::Pause, 20).add(51.0, Told(2, News::Failed(member(0, Failed))))),
+    ("true-failed",      |run| {
+        run.stop(500.0, 2, Stop::Shutdown, 0).start(501.0, 2, Some(2), Stream);
+        run.add(520.0, Told(0, News::Failed(member(2, Failed))))
+    }),
+    ("true-isolated",    |run| run.fault(30.0, Cause::Pause, 20).add(51.0, Told(2, News::Isolated))),
     ("true-isolated",    |run| run.add(50.0, Told(0, News::Isolated))),
     ("true-conflict",    |run| run.add(50.0, Told(0, News::Conflict))),
     ("isolated-first",   |run| run.without(&[2], 205.0..=205.0)),
@@ -192,6 +200,7 @@ const DOCTORED: &[(&str, Doctor)] = &[
         run.start(501.0, 2, Some(2), Stream).add(502.0, Round).add(502.0, Look)
     }),
     ("restart-seen",     |run| run.without(&[0], 310.5..=310.5)),
+    ("restart-seen",     |run| run.add(2.0, Told(0, News::Generation { member: "m1".into(), generation: 1 }))),
     ("dead-stay-dead",   |run| run.add(305.0, Told(0, News::Join(member(1, Alive))))),
     ("same-departure",   |run| run.lists(305.0, &[0], [Alive, Left, Alive]).claim(305.0, Claim::SameDeparture(1))),
     ("quick-leave",      |run| run.claim(50.0, Claim::QuickLeave(ms(3001)))),
@@ -212,6 +221,7 @@ const DOCTORED: &[(&str, Doctor)] = &[
         let heir = Listed { process: Some(0), versions: vec![("k".into(), 1)], ..member(0, Alive) };
         run.add(70.0, Told(1, News::Update(heir)))
     }),
+    ("newest-value",     |run| run.add(61.5, Told(1, News::Value { member: "m0".into(), key: "k".into(), version: None }))),
     ("quick-values",     |run| run.claim(60.0, Claim::QuickValues)),
     ("transfer-ends",    |run| {
         let claim = Claim::Transferred { process: 0, owners: vec![2], error: None };
@@ -224,6 +234,14 @@ const DOCTORED: &[(&str, Doctor)] = &[
     ("event-order",      |run| run.got(110.0, 2, 6)),
     ("event-or-missed",  |run| run.without(&[2], 103.0..=104.0)),
     ("event-or-missed",  |run| run.lose_event(106.0)),
+    ("event-or-missed",  |run| {
+        let receipt = Receipt::Missed { count: 1, origin: None };
+        run.without(&[2], 103.0..=104.0).add(390.0, Entry::Got { process: 2, consumer: 0, receipt })
+    }),
+    ("event-or-missed",  |run| {
+        let old = Start { name: "m2".into(), resumes: Some(2), consumers: vec![Stream], is_old: true, ..Start::default() };
+        run.without(&[2], 103.0..=104.0).stop(350.0, 2, Stop::Leave, 0).add(351.0, Entry::Started(old))
+    }),
     ("event-or-missed",  |run| run.claim(101.05, Claim::Accounted { sender: 0, by: vec![2] })),
     ("event-retained",   |run| run.without(&[2], 100.0..=106.0).missed(2, 5, Some(1))),
     ("event-retained",   |run| run.without(&[2], 100.0..=106.0).missed(2, 5, None)),
@@ -239,6 +257,7 @@ const DOCTORED: &[(&str, Doctor)] = &[
     ("one-leader",       |run| run.leads(400.1, 2, 2).leads(400.3, 2, 2)),
     ("token-grows",      |run| run.leads(410.1, 2, 1).leads(410.3, 2, 1)),
     ("has-leader",       |run| run.without(&[0], 400.0..=401.0)),
+    ("has-leader",       |run| run.claim(400.5, Claim::HasLeader { away: vec!["m0".into()] })),
     ("quick-handover",   |run| {
         run.start(450.0, 4, None, Stream).stop(500.0, 0, Stop::Leave, 0);
         run.claim(501.0, Claim::QuickHandover { leader: 0, ready_after: secs(3) })
@@ -319,6 +338,13 @@ fn a_report_to_a_bare_node_excuses_no_later_event() {
         run.0.retain(|(at, _)| *at < 200.0);
         assert_eq!(Vec::from_iter(run.broken()), expected);
     }
+}
+
+#[test]
+fn traffic_that_nobody_gets_is_rejected() {
+    let traffic = Some(crate::scenario::Traffic { every: secs(1), count: 1, is_forgetful: false });
+    let scenario = Scenario { setting: Setting { traffic, ..Setting::default() }, ..Scenario::default() };
+    assert_eq!(Judge::read(&Head { scenario, terms: Terms::default() }, []).broken[0].rule, "event-once");
 }
 
 #[test]

@@ -46,7 +46,8 @@ pub(super) fn claims(facts: &Facts, entry: &Entry, bounds: Bounds) -> Vec<(Claim
 
 /// Whether the others may have become patient with a machine. Each side of a partition declares the other one failed.
 fn has_come_back_twice(facts: &Facts, machine: &String) -> bool {
-    let recent = facts.faults.iter().filter(|(began, fault)| *began + fault.lasts + REMEMBERED > facts.now);
+    let recent =
+        facts.faults.iter().filter(|(began, fault)| (facts.now - *began).saturating_sub(fault.lasts) < REMEMBERED);
     recent.filter(|(_, fault)| fault.machines.len() > 1 || fault.machines.contains(machine)).count() > 1
 }
 

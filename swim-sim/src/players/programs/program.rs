@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use swim_driver::internal::inbox::{self, Handler, Interest};
-use swim_driver::{Cluster, Event, Events, MemberEvent, Options, Query, Runtime as _, Status, Watch};
+use swim_driver::{Cluster, Event, Events, Member, MemberEvent, Options, Query, Runtime as _, Status, Watch};
 
 use super::record::{Process, Record, VALUE};
 use crate::history::{Entry, News, Pid, Start, message};
@@ -142,17 +142,29 @@ impl Program<'_> {
         })
     }
 
-    /// Notes the values that `watch` shows.
+    /// Notes the generations and the values that `watch` shows.
     async fn follow(&self, mut watch: Watch<Simulated>) {
-        let mut shown = BTreeMap::new();
+        let mut before = BTreeMap::new();
         while watch.changed().await {
-            for member in watch.members() {
+            let shown = |member: &Member| {
                 let version = member.value(VALUE).and_then(<[u8]>::first_chunk).copied().map(u64::from_be_bytes);
-                if version.is_some() && shown.insert(member.name.clone(), version) != Some(version) {
-                    let news = News::Value { member: member.name.to_string(), key: VALUE.to_owned(), version };
+                (member.name.clone(), (member.generation, version))
+            };
+            let now = BTreeMap::from_iter(watch.members().iter().map(shown));
+            for name in now.keys().chain(before.keys().filter(|name| !now.contains_key(*name))) {
+                let [old, new] = [&before, &now].map(|list| list.get(name).copied().unwrap_or_default());
+                if let Some(generation) = new.0.filter(|_| new.0 != old.0) {
+                    self.note(Entry::Told(
+                        self.id,
+                        News::Generation { member: name.to_string(), generation: generation.0 },
+                    ));
+                }
+                if new.1 != old.1 {
+                    let news = News::Value { member: name.to_string(), key: VALUE.to_owned(), version: new.1 };
                     self.note(Entry::Told(self.id, news));
                 }
             }
+            before = now;
         }
         self.cluster.stopped().await;
     }

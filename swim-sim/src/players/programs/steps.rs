@@ -105,7 +105,10 @@ impl Operator<'_> {
                 }
             }
             Act::Freeze { .. } if is_awake => self.pause(machine, lasts),
-            Act::Suspend { .. } if is_awake => self.sleep(machine, lasts, crate::Simulation::suspend),
+            Act::Suspend { .. } if is_awake => {
+                self.note_fault(Cause::Pause, &machines, None, lasts);
+                self.sim.suspend(machine, lasts);
+            }
             Act::Suspend { .. } => self.note_fault(Cause::Other, &machines, None, lasts),
             Act::Deaf { .. } => self.note_fault(Cause::Deaf, &machines, None, lasts),
             Act::Mute { .. } => self.note_fault(Cause::Mute, &machines, None, lasts),

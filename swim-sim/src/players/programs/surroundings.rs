@@ -178,7 +178,8 @@ impl Operator<'_> {
 
     /// Takes a machine off the network, and stops it in this way. The caller heals the network after this time.
     pub(super) fn sleep(&self, machine: &str, time: Duration, stop: fn(&Simulation, &str, Duration)) {
-        self.note_fault(Cause::Pause, &[machine], None, time);
+        // The machine may wake before its network does.
+        self.note_fault(Cause::Other, &[machine], None, time);
         self.sim.partition(&[&[machine]]);
         stop(self.sim, machine, time);
     }

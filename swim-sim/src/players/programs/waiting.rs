@@ -95,7 +95,9 @@ impl Operator<'_> {
             let Some(Deadline { began, bound, limit }) = self.look() else { return self.go_on() };
             let waited = self.now() - began;
             let next = if waited < bound { bound } else { limit };
-            self.wait((waited / 4).clamp(ms(100), secs(10)).min(next - waited)).await?;
+            // With steps, the judge has claims of its own, for which the samples must be fresh.
+            let longest = if self.scenario.steps.is_empty() { secs(10) } else { ms(100) };
+            self.wait((waited / 4).clamp(ms(100), longest).min(next - waited)).await?;
         }
     }
 

@@ -1,4 +1,4 @@
-//! Insides what a node knows about its members, and compares it with what the node knew at the previous check.
+//! Checks what a node knows about its members, and compares it with what the node knew at the previous check.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -62,7 +62,7 @@ impl Seen {
 }
 
 impl Insides {
-    /// Insides all members that a node lists. `local` is the time on the node's own clock.
+    /// Checks all members that a node lists. `local` is the time on the node's own clock.
     pub(super) fn table(&mut self, at: Instant, local: Instant, id: HostId, seen: &[Seen]) {
         let known = self.owners.len();
         let Some(host) = self.host_mut(id) else { return };
@@ -88,7 +88,7 @@ impl Insides {
         self.hosts[id.index()] = Some(host);
     }
 
-    /// Insides one of the members that a node lists. `local` is the time on the node's own clock.
+    /// Checks one of the members that a node lists. `local` is the time on the node's own clock.
     pub(super) fn member(&mut self, at: Instant, local: Instant, id: HostId, seen: &Seen) {
         let (of, known, thorough) = (seen.number, self.owners.len(), self.thorough);
         let Some(owner) = self.owners.get(of as usize).copied() else { return };

@@ -70,7 +70,7 @@ fn an_incarnation_that_its_owner_never_had_is_found() {
     assert_eq!(broken(&checks), Some("owner-raises"));
 }
 
-/// Insides that it is a violation if a node's incarnation for a member falls, unless the member has a new address or
+/// Checks that it is a violation if a node's incarnation for a member falls, unless the member has a new address or
 /// SWIM had forgotten it.
 #[test]
 fn a_member_whose_incarnation_falls_is_found() {
@@ -91,7 +91,7 @@ fn a_member_whose_incarnation_falls_is_found() {
     }
 }
 
-/// Insides that it is a violation if a member returns with a lower incarnation, except after a long absence in a large
+/// Checks that it is a violation if a member returns with a lower incarnation, except after a long absence in a large
 /// cluster. There, the checker does not look at all members after every step, so it may have missed that SWIM forgot
 /// the member in the meantime.
 #[test]
@@ -114,7 +114,7 @@ fn an_incarnation_that_falls_between_two_looks_is_found_unless_the_member_was_go
     }
 }
 
-/// Insides that it is a violation if a member that was suspected or dead, or had left, returns with the same incarnation
+/// Checks that it is a violation if a member that was suspected or dead, or had left, returns with the same incarnation
 /// as before, unless it has a new address or SWIM had forgotten it.
 #[test]
 fn a_return_without_a_newer_incarnation_is_found() {
@@ -181,7 +181,7 @@ fn a_change_that_no_event_told_is_found() {
     }
 }
 
-/// Insides that it is a violation if a node forgets a member within a day after the member has failed or left. A member
+/// Checks that it is a violation if a node forgets a member within a day after the member has failed or left. A member
 /// that was alive when it was pruned may be forgotten immediately.
 #[test]
 fn a_member_forgotten_too_early_is_found() {

@@ -1,4 +1,4 @@
-//! Insides a few numbers of a node after each of its steps, such as its incarnation and the lengths of its queues.
+//! Checks a few numbers of a node after each of its steps, such as its incarnation and the lengths of its queues.
 
 use swim_core::{Instant, Node};
 
@@ -51,7 +51,7 @@ impl Vitals {
 }
 
 impl Insides {
-    /// Insides the numbers that were read from a node after one of its steps.
+    /// Checks the numbers that were read from a node after one of its steps.
     pub(super) fn vitals(&mut self, at: Instant, host: HostId, vitals: Vitals) {
         let number = self.number(host);
         let Some(before) = self.host_mut(host).map(|host| host.vitals.replace(vitals)) else { return };
