@@ -58,6 +58,13 @@ impl Delays {
         self.by_peer.get(&peer).map_or(self.shared, |delay| delay.standing) * MARGIN
     }
 
+    /// The same for a stream. Its peer may be a newcomer on this side of the queues, and a join must survive some lost
+    /// segments before its deadline. So only the peer's own delay counts in full.
+    pub(crate) fn stream_timeout(&self, peer: SocketAddr) -> Duration {
+        let most = if self.by_peer.contains_key(&peer) { Duration::MAX } else { SHARED_FOR_STREAMS_MAX };
+        self.timeout(peer).min(most)
+    }
+
     /// The same for an unknown peer.
     pub(crate) fn shared_timeout(&self) -> Duration {
         self.shared * MARGIN
@@ -87,6 +94,8 @@ pub(crate) const LATE_FROM: Duration = Duration::from_secs(1);
 pub(crate) const DELAY_MAX: Duration = Duration::from_secs(10);
 /// For how long an answer counts. A full link may let none pass for more than a round trip.
 const KEPT_FOR: Duration = Duration::from_secs(20);
+/// A fifth of the default deadline of a stream.
+const SHARED_FOR_STREAMS_MAX: Duration = Duration::from_secs(2);
 /// A timeout is so many times the delay, because the queues may still grow.
 const MARGIN: u32 = 2;
 
@@ -131,6 +140,13 @@ mod tests {
         for (case, answers, expected) in table {
             assert_eq!(timeouts(&after(answers)), expected, "{case}");
         }
+    }
+
+    #[test]
+    fn a_stream_to_a_newcomer_is_repeated_before_its_deadline() {
+        let delays = after(&[(5000, 1, 8000), (12_000, 2, 8000)]);
+        assert_eq!(timeouts(&delays), [0, 16_000, 14_000]);
+        assert_eq!([1, 2, 3].map(|peer| delays.stream_timeout(address(peer)).as_millis()), [0, 16_000, 2000]);
     }
 
     #[test]

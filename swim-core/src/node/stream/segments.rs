@@ -75,7 +75,7 @@ impl Node {
         // The last packets may have gone into a tunnel, or have caused a dial. The driver will not ask again.
         self.settle(now);
         let Self { segments, core, .. } = self;
-        let queue_timeout = |peer| core.swim.dissemination.queue_timeout(peer);
+        let queue_timeout = |peer| core.swim.dissemination.stream_queue_timeout(peer);
         let destination = segments.as_mut()?.poll_transmit(now, &mut core.timers, queue_timeout, buf)?;
         Some(Transmit { destination })
     }
