@@ -41,7 +41,7 @@ The swim agent was not started, because it needs a key. To set it up:
        install -m 600 -o swim -g swim keyring /var/lib/swim/keyring
   3. In /etc/swim/swim.json, add "keyring_file": "/var/lib/swim/keyring", and list some members in "retry_join".
   4. Run `systemctl enable --now swim`.
-Other users than root and swim can only list the members, unless you set "rpc_auth"; see `man swim`.
+Users other than root and swim can only list the members, unless you set "rpc_auth"; see `man swim`.
 END
 fi
 
