@@ -37,6 +37,7 @@ mod player;
 mod shrink;
 
 use core::time::Duration;
+use std::io::Write as _;
 
 use self::failure::Failure;
 pub use self::faults::Faults;
@@ -144,6 +145,8 @@ impl Schedule {
 
     /// Like [`run`](Self::run), but shrinks the schedule if the test fails.
     ///
+    /// The failing schedule and the progress are printed to standard error at once.
+    ///
     /// Shrinking runs the test up to 1000 more times to find the shortest schedule that panics at the same source
     /// location. That schedule is then run 20 times, and the report says if it does not always fail.
     ///
@@ -158,8 +161,10 @@ impl Schedule {
     pub fn check<T: AsyncFn(&Simulation, &Self)>(&self, test: T) {
         let attempt = |schedule: &Self| Failure::catch(|| schedule.run(&test));
         let Some(failure) = attempt(self) else { return };
-        // Print this now, because a fuzzer's time limit may end the process during the search.
-        eprintln!("shrinking a schedule of {} steps, with which the test {failure}", self.steps.len());
+        say(format_args!(
+            "shrinking a schedule of {} steps, with which the test {failure}\n\n{self:?}\n",
+            self.steps.len()
+        ));
         let fails_again = |schedule: &Self, failure: &Failure| attempt(schedule).is_some_and(|it| it.is_like(failure));
         let count =
             |schedule: &Self, failure: &Failure, runs| (0..runs).filter(|_| fails_again(schedule, failure)).count();
@@ -176,6 +181,11 @@ impl Schedule {
         let source = paste::test(&shortest, core::any::type_name::<T>());
         panic!("the test {failure}\n\n{verdict}\n\nTo repeat it, paste this next to the test's function:\n\n{source}");
     }
+}
+
+/// Prints past the test harness, which would show nothing if a time limit ends the process during the search.
+fn say(text: core::fmt::Arguments<'_>) {
+    let _closed = writeln!(std::io::stderr(), "{text}");
 }
 
 /// Says in how many of the repeated runs a schedule has `failed`, and why that may not be all.

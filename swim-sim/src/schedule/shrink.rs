@@ -47,6 +47,13 @@ impl<A: Fn(&Schedule) -> Option<Failure>> Search<A> {
             return false;
         }
         self.tried.push(schedule.clone());
+        if self.tried.len().is_multiple_of(PROGRESS_EVERY) {
+            super::say(format_args!(
+                "shrinking: {} steps are left after {} runs",
+                self.best.steps.len(),
+                self.tried.len()
+            ));
+        }
         let Some(failure) = (self.attempt)(&schedule).filter(|it| it.is_like(&self.failure)) else { return false };
         (self.best, self.failure) = (schedule, failure);
         true
@@ -111,3 +118,4 @@ fn shorter(time: Duration) -> impl Iterator<Item = Duration> {
 
 const OTHER_SEEDS: u64 = 4;
 const RUNS_MAX: usize = 1000;
+const PROGRESS_EVERY: usize = 20;
