@@ -221,15 +221,33 @@ fn run(program: &str, command: &Command, arguments: &[String]) -> ExitCode {
 /// Refuses arguments that the command would ignore or misread. As in Serf, flags end at the first other argument, so a
 /// flag after a name would become a payload or an address.
 fn check_arguments(command: &Command, parsed: &Parsed) -> Result<(), Failure> {
-    match (command.arguments, parsed.late_flag(command.flags)) {
+    let is_tolerant = Conventions::current().tolerates_stray_words && TOLERANT.contains(&command.name);
+    let text = match (command.arguments, parsed.late_flag(command.flags)) {
         // Do not quote the argument, because it may be a key.
-        (Arguments::None, _) if !parsed.rest.is_empty() => Err(Failure::Usage(NO_ARGUMENTS)),
-        (Arguments::Words, Some(flag)) => Err(Failure::Message(format!(
-            "The flag -{flag} must come before the arguments. If it is meant as text, put -- before the arguments."
-        ))),
-        (Arguments::None | Arguments::Words | Arguments::Any, _) => Ok(()),
-    }
+        (Arguments::None, _) if !parsed.rest.is_empty() && !is_tolerant => return Err(Failure::Usage(NO_ARGUMENTS)),
+        (Arguments::None, _) if !parsed.rest.is_empty() => NO_ARGUMENTS.to_owned(),
+        (Arguments::Words, Some(flag)) => {
+            format!(
+                "The flag -{flag} must come before the arguments. If it is meant as text, put -- before the arguments."
+            )
+        }
+        (Arguments::None | Arguments::Words | Arguments::Any, _) => return Ok(()),
+    };
+    refuse_or_warn(text, is_tolerant)
 }
+
+/// Fails with this text, or only prints it to standard error.
+fn refuse_or_warn(text: String, is_tolerant: bool) -> Result<(), Failure> {
+    if !is_tolerant {
+        return Err(Failure::Message(text));
+    }
+    complain(&format!("Warning: {text}"));
+    Ok(())
+}
+
+/// Serf's commands in which a stray word cannot change which members get a message or are removed.
+const TOLERANT: &[&str] =
+    &["info", "join", "keygen", "keys", "members", "monitor", "reachability", "rtt", "tags", "version"];
 
 /// The action that the arguments select.
 enum Call<'a> {
@@ -242,15 +260,13 @@ enum Call<'a> {
 
 impl<'a> Call<'a> {
     fn new(arguments: &'a [String]) -> Self {
-        // As in Serf, `-v` and `--version` take effect anywhere among the flags and arguments. But the command that
-        // `watch` runs keeps its own.
+        // After the command, a version flag may be a payload.
+        let is_flag = |argument: &String| argument.starts_with('-');
         let before_dashes = arguments.iter().take_while(|argument| *argument != "--");
-        let is_watch = arguments.first().is_some_and(|first| first == "watch");
-        if !is_watch && before_dashes.clone().any(|argument| argument == "-v" || argument == "--version") {
+        if before_dashes.clone().take_while(|it| is_flag(it)).any(|it| it == "-v" || it == "--version") {
             return Self::Version;
         }
 
-        let is_flag = |argument: &String| argument.starts_with('-');
         // A word after a flag may be its value, such as a token.
         let first_word = |words: &'a [String]| words.first().filter(|word| !is_flag(word)).map(String::as_str);
         let help = before_dashes.clone().any(|argument| matches!(argument.as_str(), "-h" | "-help" | "--help"));
@@ -356,7 +372,7 @@ mod tests {
     #[test]
     fn what_arguments_ask_for() {
         #[rustfmt::skip]
-        let table: [(&[&str], &str); 18] = [
+        let table: [(&[&str], &str); 21] = [
             (&[],                               "unknown"),
             (&["bogus"],                        "unknown"),
             (&["help"],                         "help "),
@@ -369,6 +385,9 @@ mod tests {
             (&["members", "-x", "-h"],          "help members"),
             (&["members", "--", "-h"],          "run members -- -h"),
             (&["-v"],                           "version"),
+            (&["-v", "members"],                "version"),
+            (&["event", "run", "-v"],           "run event run -v"),
+            (&["event", "run", "--version"],    "run event run --version"),
             (&["members", "--", "-v"],          "run members -- -v"),
             (&["watch", "--", "grep", "-v"],    "run watch -- grep -v"),
             (&["members", "-version"],          "run members -version"),

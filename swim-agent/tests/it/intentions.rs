@@ -24,6 +24,39 @@ fn a_member_that_leaves_alone_runs_all_handlers() {
 }
 
 #[test]
+fn under_the_name_serf_most_stray_words_are_only_a_warning() {
+    let agent = Agent::start("a", &[]);
+    for (name, arguments) in [("members", &["list"][..]), ("info", &["all"]), ("tags", &["-set", "a=1", "b=2"])] {
+        let said = agent.serf(name, arguments);
+        assert!(said.code == Some(0) && said.stderr.starts_with("Warning: This command takes no"), "{name}: {said:?}");
+    }
+    assert!(agent.serf("members", &["list"]).stdout.contains("a=1"));
+    for (name, arguments) in [("query", ["ping", "-node=b"]), ("force-leave", ["b", "-prune"])] {
+        assert!(agent.serf(name, &arguments).stdout.contains("must come before the arguments"), "{name}");
+    }
+}
+
+#[test]
+fn a_status_that_does_not_exist_is_named() {
+    let agent = Agent::start("a", &[]);
+    let words = "There is no status 'dead'. The statuses are alive, leaving, left and failed.";
+    for filter in ["-status=dead", "-status=alive|dead"] {
+        let (own, serf) = (agent.swim("members", &[filter]), agent.serf("members", &[filter]));
+        assert!(own.code == Some(1) && own.stdout.contains(words), "{own:?}");
+        assert!(serf.code == Some(0) && serf.stderr.contains(words), "{serf:?}");
+    }
+    for filter in ["-status=alive|failed", "-status=a.*"] {
+        assert!(agent.swim("members", &[filter]).stdout.ends_with("alive\n"), "{filter}");
+    }
+}
+
+#[test]
+fn a_duration_without_a_unit_names_its_flag() {
+    let said = swim(&["agent", "-stall-tolerance=5"]);
+    assert!(said.stdout.contains("-stall-tolerance needs a number with a unit, such as 500ms"), "{said:?}");
+}
+
+#[test]
 fn surplus_arguments_and_late_flags_are_refused() {
     let agent = Agent::start("a", &[]);
     let (surplus, late) = ("This command takes no arguments.", "must come before the arguments");
@@ -42,7 +75,8 @@ fn surplus_arguments_and_late_flags_are_refused() {
         ("rtt",          &["a", "-format=json"],       late),
     ];
     for (name, arguments, words) in table {
-        for said in [agent.swim(name, arguments), agent.serf(name, arguments)] {
+        let is_strict = matches!(name, "leave" | "event" | "set");
+        for said in [agent.swim(name, arguments)].into_iter().chain(is_strict.then(|| agent.serf(name, arguments))) {
             assert!(said.code == Some(1) && said.stdout.contains(words), "{name}: {said:?}");
         }
     }
@@ -50,7 +84,13 @@ fn surplus_arguments_and_late_flags_are_refused() {
         assert!(swim(&[name, "file"]).stdout.starts_with(surplus), "{name}");
     }
     assert!(agent.swim("members", &[]).stdout.ends_with("alive\n"));
-    for payload in [&["deploy", "-5"][..], &["--", "deploy", "-coalesce"], &["--", "deploy", "-v"]] {
+    for payload in [
+        &["deploy", "-5"][..],
+        &["deploy", "-v"],
+        &["deploy", "--version"],
+        &["--", "deploy", "-coalesce"],
+        &["--", "deploy", "-v"],
+    ] {
         assert!(agent.swim("event", payload).stdout.contains("dispatched"), "{payload:?}");
     }
 }

@@ -89,6 +89,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
 
     let sent = |text: &str| if Conventions::current().filters_match_parts { text.to_owned() } else { grouped(text) };
     tags.values_mut().for_each(|text| *text = sent(text));
+    check_status(parsed.text("status").unwrap_or_default())?;
     let status = &sent(parsed.text("status").unwrap_or_default());
     let name = &sent(parsed.text("name").unwrap_or_default());
     if parsed.is_on("watch") {
@@ -103,6 +104,17 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
     };
     say(&render(parsed.text("format"), &Members::new(&members), as_text)?);
     Ok(ExitCode::SUCCESS)
+}
+
+/// A plain word that is no status can never match, so an empty list would mislead.
+fn check_status(filter: &str) -> Result<(), Failure> {
+    let is_word = |text: &str| !text.is_empty() && text.chars().all(|it| it.is_ascii_alphabetic());
+    let is_unknown = |word: &&str| !["alive", "leaving", "left", "failed"].contains(word);
+    let Some(word) = filter.split('|').find(is_unknown).filter(|_| filter.split('|').all(is_word)) else {
+        return Ok(());
+    };
+    let text = format!("There is no status '{word}'. The statuses are alive, leaving, left and failed.");
+    super::refuse_or_warn(text, Conventions::current().tolerates_stray_words)
 }
 
 /// Copies of the members, with names and tags escaped for a terminal.
