@@ -200,6 +200,8 @@ pub enum Cause {
     Mute,
     /// A proxy or a translation of addresses is in the way. Its connections may outlast it.
     Proxy,
+    /// A firewall or a limit that leaves a way around it. Until that is found, a member may feel isolated.
+    Detour,
     /// Anything else, such as a firewall, a full link or lost packets.
     Other,
 }
@@ -350,8 +352,8 @@ pub enum Claim {
     LoadFlows,
     /// No event was refused in this round, although this member was slow.
     NoneRefused { slow: Pid },
-    /// A narrow link is offered this share of its rate, which must be below `most`.
-    LinkClear { percent: u64, most: u64 },
+    /// The last traffic, which is the percentage of its rate that a narrow link was offered, is below this.
+    LinkClear(f64),
     /// The participants that are not on these machines have a leader.
     HasLeader { away: Vec<String> },
     /// This leader has left, and another has taken over. Participants are ready this long after their start.

@@ -36,7 +36,8 @@ pub(super) fn isolated_first(facts: &Facts, report: &mut Report, observer: &Proc
 pub(super) fn true_isolated(facts: &mut Facts, report: &mut Report, id: Pid) {
     let (own, size) = (&facts.processes[id], facts.running().count());
     let reached = Vec::from_iter(facts.running().filter(|it| it.id != id && it.is_with(own) && facts.hears(own, it)));
-    if own.is_witness() && (size <= SMALL_CLUSTER || reached.len() * 3 >= size) {
+    let is_detoured = facts.recent_faults().any(|fault| fault.cause == Cause::Detour);
+    if own.is_witness() && !is_detoured && (size <= SMALL_CLUSTER || reached.len() * 3 >= size) {
         let is_known = |it: &Process| own.known.get(it.name()).is_some_and(|known| known.live.is_some());
         let peer = reached.iter().find(|it| facts.now - it.started > JOINING && is_known(it));
         report.forbid(

@@ -161,12 +161,15 @@ impl Facts {
             if fault.cause == Cause::Pause {
                 return b && fault.lasts >= self.terms.tolerance;
             }
-            fault.machines.is_empty() || !is_bridged && a != b
+            fault.cause != Cause::Detour && (fault.machines.is_empty() || !is_bridged && a != b)
         };
-        let is_over = |began: &Duration, fault: &Fault| {
-            self.now.saturating_sub(*began).saturating_sub(fault.lasts) > self.terms.aftermath
-        };
-        self.faults.iter().all(|(began, fault)| is_over(began, fault) || !separates(fault))
+        !self.recent_faults().any(separates)
+    }
+
+    /// The faults of which members may still report something.
+    pub(super) fn recent_faults(&self) -> impl Iterator<Item = &Fault> {
+        let age = |began: &Duration, fault: &Fault| self.now.saturating_sub(*began).saturating_sub(fault.lasts);
+        self.faults.iter().filter(move |(began, fault)| age(began, fault) <= self.terms.aftermath).map(|(_, it)| it)
     }
 
     /// Whether the guarantees apply, which are only for the native protocol.

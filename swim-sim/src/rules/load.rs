@@ -56,8 +56,11 @@ pub(super) fn none_refused(facts: &Facts, slow: Pid) -> Option<Duty> {
     })
 }
 
-pub(super) fn link_clear(percent: u64, most: u64) -> Option<Duty> {
-    Duty::of("jam-ends", move |_| (percent >= most).then(|| format!("a link is offered {percent} % of its rate")))
+pub(super) fn link_clear(most: f64) -> Option<Duty> {
+    Duty::of("jam-ends", move |facts| {
+        let percent = facts.traffic.last().filter(|percent| **percent >= most)?;
+        Some(format!("a link is offered {percent} % of its rate"))
+    })
 }
 
 /// Whether another member is in the zone of this process.

@@ -267,7 +267,7 @@ fn duty(facts: &Facts, claim: &Claim) -> Option<Duty> {
         Claim::Budget(most) => Duty::of("budget", move |facts| load::above(facts, most)),
         Claim::LoadFlows => load::flows(facts),
         Claim::NoneRefused { slow } => load::none_refused(facts, slow),
-        Claim::LinkClear { percent, most } => load::link_clear(percent, most),
+        Claim::LinkClear(most) => load::link_clear(most),
         Claim::HasLeader { away } => leaders::has_leader(facts, away),
         Claim::QuickHandover { leader, ready_after } => leaders::quick_handover(facts, leader, ready_after),
     }

@@ -267,7 +267,7 @@ const DOCTORED: &[(&str, Doctor)] = &[
     ("budget",           |run| run.claim(50.0, Claim::Budget(99.0))),
     ("jam-ends",         |run| run.window(110.0, 5).lose_event(111.0).window(114.0, 6).claim(114.0, Claim::LoadFlows)),
     ("jam-ends",         |run| run.window(110.0, 5).add(111.0, Refused(0)).claim(114.0, Claim::NoneRefused { slow: 2 })),
-    ("jam-ends",         |run| run.claim(50.0, Claim::LinkClear { percent: 50, most: 50 })),
+    ("jam-ends",         |run| run.claim(50.0, Claim::LinkClear(100.0))),
 ];
 
 #[test]
@@ -337,6 +337,19 @@ fn a_report_to_a_bare_node_excuses_no_later_event() {
         run.got(111.1, 0, 6).got(111.1, 2, 6).claim(112.0, Claim::Arrived(vec![since]));
         run.0.retain(|(at, _)| *at < 200.0);
         assert_eq!(Vec::from_iter(run.broken()), expected);
+    }
+}
+
+#[test]
+fn a_detour_excuses_an_isolation_but_no_failure() {
+    for (news, expected) in [(News::Isolated, false), (News::Failed(member(0, Failed)), true)] {
+        let mut run = Run::faultless(Stream);
+        run.add(
+            40.0,
+            Entry::Fault(Fault { cause: Cause::Detour, machines: Vec::new(), bridge: None, lasts: secs(20) }),
+        );
+        run.add(50.0, Told(1, news));
+        assert_eq!(run.broken().iter().any(|rule| rule.starts_with("true-")), expected);
     }
 }
 

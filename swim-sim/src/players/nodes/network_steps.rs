@@ -14,7 +14,7 @@ use swim_core::{Instant, Node};
 use super::observer::pid;
 use super::processes::{PORT, config};
 use super::{Checked, EVENT_BYTES_MAX, GRACE, Phase, Stage};
-use crate::history::{Claim, Entry, Message, Receipt};
+use crate::history::{self, Cause, Claim, Entry, Message, Receipt};
 use crate::network::{Bandwidth, Fault, FaultId, Route};
 use crate::scenario::{Act, Scenario, Scope, Step};
 use crate::world::HostId;
@@ -126,6 +126,9 @@ impl Stage<'_> {
             Phase::Begin => {
                 if self.network.effect(step) != Effect::Nothing {
                     self.harm(ms(step.lasts));
+                } else if !matches!(step.what, Act::Flood { .. }) {
+                    let (cause, lasts) = (Cause::Detour, ms(step.lasts));
+                    self.note(Entry::Fault(history::Fault { cause, machines: Vec::new(), bridge: None, lasts }));
                 }
                 let faults = self.faults_of(&step.what).into_iter();
                 let imposed = faults.map(|(route, fault)| self.world.network_mut().impose(route, fault)).collect();
@@ -249,7 +252,8 @@ impl Stage<'_> {
         let offered = self.offered(index).iter().zip(before).map(|(now, before)| now - before).max().unwrap_or(0);
         let percent = offered * 1000 / CALM_FOR * 100 / rate.max(1);
         if self.network.is_strict && has_recovered {
-            self.demand(Claim::LinkClear { percent, most: 100 })?;
+            self.note(Entry::Traffic(percent as f64));
+            self.demand(Claim::LinkClear(100.0))?;
         }
         Ok(())
     }

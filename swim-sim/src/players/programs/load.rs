@@ -110,9 +110,14 @@ impl Operator<'_> {
         self.heal_after(outage).await?;
         self.wait(recovery).await?;
 
-        let percent = self.offered_rate(links).await? * 100 / rate;
+        let measure = async || {
+            let percent = self.offered_rate(links).await? * 100 / rate;
+            self.note(Entry::Traffic(percent as f64));
+            Ok(())
+        };
+        let bounds = [Duration::ZERO, recovery * (self.setting.grace(true) - 1)];
+        self.measure_until(Claim::LinkClear(50.0), bounds, MEASURED_FOR, measure).await?;
         self.lift(links);
-        self.at_once(Claim::LinkClear { percent, most: 50 });
         Ok(())
     }
 
@@ -120,9 +125,9 @@ impl Operator<'_> {
     async fn offered_rate(&self, links: [FaultId; 2]) -> Result<u64, Over> {
         let offered = || links.map(|link| self.sim.network().usage(link).expect("it is imposed").bytes_offered);
         let before = offered();
-        self.wait(secs(10)).await?;
+        self.wait(MEASURED_FOR).await?;
         let after = offered();
-        Ok((after[0] - before[0]).max(after[1] - before[1]) / 10)
+        Ok((after[0] - before[0]).max(after[1] - before[1]) / MEASURED_FOR.as_secs())
     }
 }
 
@@ -140,3 +145,4 @@ const UNLIMITED: Bandwidth = Bandwidth { rate: 1 << 40, queue: 1 << 40 };
 const HEADROOM: u64 = 10;
 /// 32 kbit/s. A shorter queue than that of such a link would hold only a few full packets.
 const RATE_MIN: u64 = 4000;
+const MEASURED_FOR: Duration = secs(10);

@@ -46,7 +46,10 @@ pub fn play(scenario: &Scenario) -> Report {
 /// Whether the scenario has a narrow link or steady loss, so that it may miss a time bound.
 pub fn may_be_late(scenario: &Scenario) -> bool {
     let setting = scenario.setting;
-    let is_narrow = |scene: &Scene| matches!(scene, Scene::UnderLoad(trouble) if setting.has_narrow_link(*trouble));
+    let is_narrow = |scene: &Scene| {
+        matches!(scene, Scene::LongQueue(_))
+            || matches!(scene, Scene::UnderLoad(trouble) if setting.has_narrow_link(*trouble))
+    };
     setting.grace(scenario.scenes.iter().any(|(scene, _)| is_narrow(scene))) > 1
 }
 

@@ -94,6 +94,8 @@ impl Record {
     pub(super) fn start(&mut self, cluster: &Cluster<Simulated>, start: Start) -> Pid {
         let (id, local) = (self.started, cluster.local());
         self.started += 1;
+        // A snapshot from Serf's wire has no generations, so an entry without one is about the first process.
+        self.ids.entry((local.name.clone(), None)).or_insert(id);
         self.ids.insert((local.name, local.generation.map(|it| it.0 as u32)), id);
         self.note(cluster.runtime().clock(), Entry::Started(start));
         id

@@ -151,7 +151,6 @@ fn deal(seed: u64) -> (Scenario, Dealer) {
     let transfer = transfer.filter(|_| members <= 12).map(|it| Scene::Transfer(seed as usize % members, it));
     world.scenes.extend(transfer.map(|scene| (scene, None)));
     let queue = dealer.deal("long-queue", &[None, None, None, None, Some(secs(2)), Some(secs(4))]);
-    world.scenes.extend(queue.map(|queue| (Scene::LongQueue(queue), None)));
     world.setting.is_reader_a_handler = dealer.deal("handler", &[false, true]);
     if EVERYDAY.contains(&dealer.scale) {
         make_everyday(&mut world, rng);
@@ -162,6 +161,9 @@ fn deal(seed: u64) -> (Scenario, Dealer) {
         let routines = routines(rng, world.nodes as usize);
         world.scenes.extend(routines.map(|routine| (Scene::Routine(routine), None)));
     }
+    // It follows the routines, because members take its border for a narrow one for up to two more minutes.
+    let queue = queue.filter(|_| !EVERYDAY.contains(&dealer.scale));
+    world.scenes.extend(queue.map(|queue| (Scene::LongQueue(queue), None)));
     (world, dealer)
 }
 
