@@ -51,11 +51,11 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     Ok(if negative { Duration::ZERO } else { Duration::from_nanos(nanos) })
 }
 
-/// The same for the setting or flag with this `name`. Serf's error does not name it.
+/// The same for the setting or flag with this `name`. Serf's error does not name it. The text may be a secret.
 pub(crate) fn parse_setting(name: &str, text: &str) -> Result<Duration, String> {
     parse_duration(text).map_err(|error| match crate::program::Conventions::current().has_terse_errors {
         true => error,
-        false => format!("{name} needs a number with a unit, such as 500ms, 5s or 1h30m, and not {text:?}"),
+        false => format!("{name} needs a number with a unit, such as 500ms, 5s or 1h30m"),
     })
 }
 
