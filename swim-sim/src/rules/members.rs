@@ -58,6 +58,11 @@ pub(super) fn hear(facts: &mut Facts, report: &mut Report, id: Pid, member: &Lis
     let has_preceded =
         |last: &Process, it: &Process| it.ended.is_some_and(|(at, _)| it.id == last.id || at <= last.started);
     let dead = latest.filter(|last| facts.named(&member.name).all(|it| has_preceded(last, it))).map(|it| it.id);
+    // On a busy machine, the samples may stall while the log goes on.
+    if facts.terms.watched.is_some() && !member.is_live() {
+        let listed = facts.processes[id].list.iter_mut().find(|it| it.name == member.name);
+        listed.into_iter().for_each(|it| it.status = member.status);
+    }
     let known = facts.processes[id].known.entry(member.name.clone()).or_default();
     if arrives {
         known.live = Some((member.address, member.tags));

@@ -354,6 +354,13 @@ fn a_detour_excuses_an_isolation_but_no_failure() {
 }
 
 #[test]
+fn a_departure_counts_when_it_is_told_even_if_the_samples_stall() {
+    let mut run = Run::faultless(Stream);
+    run.0.retain(|(at, entry)| *at != 300.1 || !matches!(entry, Entry::Lists(..)));
+    assert_eq!(run.broken(), BTreeSet::new());
+}
+
+#[test]
 fn traffic_that_nobody_gets_is_rejected() {
     let traffic = Some(crate::scenario::Traffic { every: secs(1), count: 1, is_forgetful: false });
     let scenario = Scenario { setting: Setting { traffic, ..Setting::default() }, ..Scenario::default() };
