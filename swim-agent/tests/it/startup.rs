@@ -56,10 +56,9 @@ fn messages_as_captured() {
         // Serf's agent took its name from the host on which its output was captured, `vm`.
         arguments.push("-node=vm".into());
         let arguments = Vec::from_iter(arguments.iter().map(String::as_str));
-        // Under its own name, the program adds the name of the keyring file.
-        let is_keyring = name.starts_with("keyring");
-        let found =
-            if is_keyring { support::run(serf_command(&arguments)) } else { swim(&arguments) }.without_waiting();
+        // Under its own name, the program names the keyring file, and the flag with a bad duration.
+        let is_terse = name.starts_with("keyring") || run["stdout"].as_str().unwrap().contains(": time: ");
+        let found = if is_terse { support::run(serf_command(&arguments)) } else { swim(&arguments) }.without_waiting();
         let (bind, rpc) =
             (banner(&found.stdout, "Bind addr").unwrap_or(&bind), banner(&found.stdout, "RPC addr").unwrap_or(&rpc));
         let mut expected = swap(run["stdout"].as_str().unwrap(), bind, rpc);
@@ -159,7 +158,7 @@ fn configuration_files() {
         (r#"{"foo": 1}"#,               "1 error(s) decoding:\n\n* '' has invalid keys: foo\n"),
         (r#"{"node_nmae": "x"}"#,       "1 error(s) decoding:\n\n* '' has invalid keys: node_nmae (did you mean 'node_name'?)\n"),
         (r#"{"bind": "127.0.0.1:0""#,   "unexpected EOF\n"),
-        (r#"{"retry_interval": "5x"}"#, "time: unknown unit \"x\" in duration \"5x\"\n"),
+        (r#"{"retry_interval": "5x"}"#, "'retry_interval' needs a number with a unit, such as 500ms, 5s or 1h30m\n"),
         (r#"{"node_name": 5}"#,         "1 error(s) decoding:\n\n* 'node_name' expected type 'string', got unconvertible type 'float64', value: '5'\n"),
         (r#"{"mdns": {"iface": "x"}}"#, "1 error(s) decoding:\n\n* 'mdns' has invalid keys: iface\n"),
     ];

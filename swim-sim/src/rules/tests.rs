@@ -209,7 +209,7 @@ const DOCTORED: &[(&str, Doctor)] = &[
     ("agreement",        |run| run.misreads(390.0, Listed { incarnation: 1, ..member(2, Alive) })),
     ("agreement",        |run| run.misreads(390.0, Listed { is_suspect: true, ..member(2, Alive) })),
     ("agreement",        |run| run.misreads(50.0, Listed { tags: 1, ..member(2, Alive) }).claim(50.0, Claim::Tags(vec![2]))),
-    ("events-give-list", |run| run.add(50.0, Told(0, News::Reap(member(2, Left)))).claim(50.0, Claim::ListsAsTold)),
+    ("events-give-list", |run| run.lists(50.0, &[0], [Alive, Alive, Left]).claim(50.0, Claim::ListsAsTold)),
     ("events-give-list", |run| run.add(220.0, Told(0, News::Update(member(2, Alive))))),
     ("no-strays",        |run| run.counts(Counters { strays: 1, ..Counters::default() }).claim(502.0, Claim::NoStrays(None))),
     ("true-cause",       |run| run.explain(Cause::Cut, false, "crashed")),

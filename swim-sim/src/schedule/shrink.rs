@@ -118,4 +118,4 @@ fn shorter(time: Duration) -> impl Iterator<Item = Duration> {
 
 const OTHER_SEEDS: u64 = 4;
 const RUNS_MAX: usize = 1000;
-const PROGRESS_EVERY: usize = 20;
+const PROGRESS_EVERY: usize = 10;
