@@ -13,7 +13,7 @@ import subprocess
 import sys
 import unittest
 from pathlib import Path
-from urllib.parse import quote
+from urllib.parse import quote, urlsplit
 
 sys.path.insert(1, str(Path(__file__).resolve().parents[3] / "swim-agent/tests/browser"))
 
@@ -228,18 +228,6 @@ class Playground(BrowserTest):
         expect(page.locator("#pg-story")).to_contain_text("n0 is killed")
         expect(page.locator("#pg-story")).to_be_in_viewport()
 
-    def test_the_search_finds_every_command(self) -> None:
-        page = self.new_page()
-        page.goto((SITE / "docs/reference/commands.html").as_uri())
-        commands = [text.removeprefix("swim ") for text in page.locator("main h2 code").all_text_contents()]
-        self.assertLess({"get", "why"}, set(commands))
-        page.click("#mdbook-search-toggle")
-        for command in commands:
-            page.fill("#mdbook-searchbar", command)
-            page.keyboard.press("End")
-            section = f"commands.html?highlight={command}#swim-{command}"
-            expect(page.locator(f"#mdbook-searchresults a[href$='{section}']")).to_be_visible()
-
     def test_the_first_link_of_a_page_skips_to_its_content(self) -> None:
         page = self.open()
         page.keyboard.press("Tab")
@@ -318,6 +306,72 @@ class Playground(BrowserTest):
             photograph(page.locator("#pg-live"), f"live-{width}-{theme}")
             photograph(page.locator("#pg-convergence"), f"chart-{width}-{theme}")
             page.close()
+
+
+class Search(BrowserTest):
+    def open(self, name: str) -> Page:
+        page = self.new_page()
+        page.goto((SITE / f"docs/{name}.html").as_uri())
+        page.click("#mdbook-search-toggle")
+        page.keyboard.type("swim")
+        page.wait_for_selector("#mdbook-searchresults a")
+        return page
+
+    def expect_among_first_three(self, page: Page, query: str, section: str) -> None:
+        """`section` is a page and a heading, such as `settings.html#bind`."""
+        page.fill("#mdbook-searchbar", query)
+        page.keyboard.press("End")
+        expect(page.locator("#mdbook-searchresults-header")).to_contain_text(f"'{query}'")
+        links = page.locator("#mdbook-searchresults a").evaluate_all("links => links.map(link => link.href)")
+        found = [f"{Path(link.path).name}#{link.fragment}" for link in map(urlsplit, links[:3])]
+        with self.subTest(query):
+            self.assertIn(section, found)
+
+    def test_every_command_is_found(self) -> None:
+        page = self.open("reference/commands")
+        commands = [text.removeprefix("swim ") for text in page.locator("main h2 code").all_text_contents()]
+        self.assertLess({"get", "why"}, set(commands))
+        for command in commands:
+            self.expect_among_first_three(page, f"swim {command}", f"commands.html#swim-{command}")
+            page.fill("#mdbook-searchbar", command)
+            section = f"commands.html?highlight={command}#swim-{command}"
+            expect(page.locator(f"#mdbook-searchresults a[href$='{section}']")).to_be_visible()
+
+    def test_every_flag_leads_to_its_setting(self) -> None:
+        page = self.open("reference/settings")
+        flags = dict(
+            page.locator("main h3").evaluate_all(r"""headings => headings.flatMap(heading => {
+            const flag = heading.nextElementSibling.textContent.match(/Flag: (-[\w-]+)/);
+            return flag ? [[flag[1], heading.id]] : [];
+        })""")
+        )
+        self.assertEqual(flags["-node"], "node_name")
+        for flag, setting in flags.items():
+            self.expect_among_first_three(page, flag, f"settings.html#{setting}")
+        self.expect_among_first_three(page, "-stall-tol", "settings.html#stall_tolerance")
+
+    def test_every_message_leads_to_its_section(self) -> None:
+        page = self.open("troubleshooting")
+        codes = page.locator("main h3 code")
+        quoted = codes.evaluate_all("codes => codes.map(code => [code.textContent, code.closest('h3').id])")
+        self.assertGreater(len(quoted), 30)
+        for message, section in quoted:
+            line = f"2027/01/09 10:00:01 [ERR] agent: {message.replace('…', 'web-1')} (10.0.0.8:7946)"
+            self.expect_among_first_three(page, line, f"troubleshooting.html#{section}")
+
+    def test_a_message_that_no_heading_quotes_leads_to_its_topic(self) -> None:
+        page = self.open("start")
+        for message, section in [
+            ("Error joining the cluster", "troubleshooting.html#a-join-fails"),
+            ("Error sending query", "troubleshooting.html#a-query-gets-no-answer"),
+            ("Error installing key", "rpc.html#install-key-use-key-remove-key"),
+        ]:
+            self.expect_among_first_three(page, message, section)
+
+    def test_text_that_is_pasted_without_a_key_is_searched(self) -> None:
+        page = self.open("start")
+        page.fill("#mdbook-searchbar", "gossip")
+        self.assertIn("'gossip'", page.locator("#mdbook-searchresults-header").inner_text())
 
 
 unittest.main(argv=[sys.argv[0], *sys.argv[3:]])
