@@ -1,11 +1,10 @@
 // The convergence chart. A worker measures it, because a large cluster takes many seconds.
 
 import { CURVES, drawChart } from "./chart.js";
+import { element, setText } from "./page.js";
 import { fillLegend, lineSymbol } from "./pen.js";
 import { connect } from "./simulator.js";
 import { duration, realAgents } from "./words.js";
-
-const element = (name) => document.getElementById(`pg-${name}`);
 
 /** The worker's program. It gets this function as text, together with `connect`. */
 function serve(connectToModule) {
@@ -75,6 +74,8 @@ export class Convergence {
     this.report = report;
     if (report.measured === report.clusters) {
       this.stop("Measured.");
+    } else {
+      setText(element("status"), `Measuring cluster ${report.measured + 1} of ${report.clusters}…`);
     }
     this.draw();
   }
@@ -90,7 +91,7 @@ export class Convergence {
 
   draw() {
     const { report } = this;
-    element("measured").value = report ? report.measured / report.clusters : 0;
+    element("measured").value = report?.progress ?? 0;
     const curves = report ? { formula: report.formula, serf: report.gossip, native: report.native } : {};
     const shown = Object.entries(curves).filter(([, curve]) => curve.points.length > 0);
     drawChart(element("spread"), Object.fromEntries(shown.map(([name, curve]) => [name, curve.points])));
@@ -102,11 +103,13 @@ export class Convergence {
 const TITLES = {
   formula: "The formula from Serf's site",
   serf: "Gossip alone, without Serf's periodic repair, which would reach the rest later",
-  native: "The native protocol, with its retransmissions and repair, for up to 100 s",
+  native: "The native protocol, with its retransmissions and repair",
 };
 
-function finding(name, { most, events, complete }) {
+function finding(name, { most, cut_short: cutShort, events, complete }) {
   const time = most === null ? "it does not reach 99 %" : `99 % after ${duration(most)}`;
+  const end = cutShort === null ? "100 s" : `${duration(cutShort)}, when the simulation reached its limit of packets`;
+  const span = name === "native" ? `, for up to ${end}` : "";
   const completeness = events > 0 ? `; ${complete} of ${events} events reached all live members` : "";
-  return `${TITLES[name]}: ${time}${completeness}.`;
+  return `${TITLES[name]}${span}: ${time}${completeness}.`;
 }

@@ -4,14 +4,12 @@ use core::ops::RangeInclusive;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use swim_sim::experiments::baselines::Mode;
 use swim_sim::experiments::dissemination::{Scene, play};
 use swim_sim::experiments::formulas::Push;
-use swim_sim::{Latency, ms};
+use swim_sim::ms;
 
 use crate::Micros;
-use crate::cluster::{Cluster, Setup};
-use crate::progress::{Goal, Progress};
+use crate::trial::{Arrivals, Trial};
 
 #[derive(Clone, Copy, Debug, Deserialize)]
 pub(crate) struct Inputs {
@@ -29,17 +27,18 @@ pub(crate) struct Study {
     scene: Scene,
     /// How many clusters have been measured. They take turns: first the native protocol, then gossip.
     measured: u64,
-    gossip: Arrivals,
-    native: Arrivals,
+    /// The native cluster that is being measured.
+    trial: Option<Trial>,
+    gossip: Vec<Arrivals>,
+    native: Vec<Arrivals>,
 }
-
-/// For each event, how long it took to each member that it has reached.
-type Arrivals = Vec<Vec<Micros>>;
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Report {
     measured: u64,
     clusters: u64,
+    /// The share of the work that is done.
+    progress: f64,
     formula: Curve,
     gossip: Curve,
     native: Curve,
@@ -51,6 +50,8 @@ struct Curve {
     points: Vec<(Micros, f64)>,
     /// When that share reaches 99 %.
     most: Option<Micros>,
+    /// The curve ends at this time, because the bound on the work has cut an event short.
+    cut_short: Option<Micros>,
     events: usize,
     /// How many of the events have reached all live members.
     complete: usize,
@@ -68,30 +69,38 @@ impl Study {
             seed: 0,
             updates: EVENTS_EACH,
         };
-        if scene.live() == 0 {
-            return Err(format!("if {} % of {} members have failed, none is left", inputs.failed, inputs.members));
+        if scene.live() < 2 {
+            let Inputs { failed, members, .. } = inputs;
+            return Err(format!("if {failed} % of {members} members have failed, nobody is left to receive the event"));
         }
-        Ok(Self { scene, measured: 0, gossip: Vec::new(), native: Vec::new() })
+        Ok(Self { scene, measured: 0, trial: None, gossip: Vec::new(), native: Vec::new() })
     }
 
-    /// Measures the next cluster, if one is left.
+    /// Takes the next step, if one is left.
     pub(crate) fn measure(&mut self) {
         if self.measured == CLUSTERS {
             return;
         }
         let scene = Scene { seed: self.measured, ..self.scene };
-        if self.measured.is_multiple_of(2) {
-            self.native.extend(by_native_protocol(&scene));
-        } else {
+        if !self.measured.is_multiple_of(2) {
             self.gossip.extend(by_gossip(&scene));
+            self.measured += 1;
+        } else if let Some(trial) = &mut self.trial {
+            self.native.extend(trial.step());
+            if trial.is_over() {
+                self.trial = None;
+                self.measured += 1;
+            }
+        } else {
+            self.trial = Some(Trial::new(scene));
         }
-        self.measured += 1;
     }
 
     pub(crate) fn report(&self) -> Report {
         Report {
             measured: self.measured,
             clusters: CLUSTERS,
+            progress: (self.measured as f64 + self.trial.as_ref().map_or(0.0, Trial::share_done)) / CLUSTERS as f64,
             formula: by_formula(&self.scene),
             gossip: Curve::of(&self.gossip, self.scene.live()),
             native: Curve::of(&self.native, self.scene.live()),
@@ -100,17 +109,19 @@ impl Study {
 }
 
 impl Curve {
-    fn of(arrivals: &Arrivals, live: usize) -> Self {
-        let mut times = arrivals.concat();
+    fn of(arrivals: &[Arrivals], live: usize) -> Self {
+        let cut_short = arrivals.iter().filter_map(|event| event.cut_short).min();
+        let is_known = |time: &Micros| !arrivals.is_empty() && cut_short.is_none_or(|end| *time <= end);
+        let mut times = Vec::from_iter(arrivals.iter().flat_map(|event| &event.times).copied());
         times.sort_unstable();
         let possible = live * arrivals.len();
         let share_at = |time| times.partition_point(|at| *at <= time) as f64 / possible as f64;
-        let points = if arrivals.is_empty() { Vec::new() } else { axis().map(|at| (at, share_at(at))).collect() };
         Self {
-            points,
-            most: times.get((possible * 99).div_ceil(100).saturating_sub(1)).copied(),
+            points: axis().filter(is_known).map(|at| (at, share_at(at))).collect(),
+            most: times.get((possible * 99).div_ceil(100).saturating_sub(1)).copied().filter(is_known),
+            cut_short,
             events: arrivals.len(),
-            complete: arrivals.iter().filter(|event| event.len() == live).count(),
+            complete: arrivals.iter().filter(|event| event.times.len() == live).count(),
         }
     }
 }
@@ -120,41 +131,22 @@ fn by_formula(scene: &Scene) -> Curve {
         Push { nodes: scene.nodes, fanout: scene.fanout as f64, loss: scene.loss, failed: scene.failed, delay: 0.0 };
     let interval = scene.interval.as_micros() as f64;
     let points = axis().map(|at| (at, push.serf_page(at as f64 / interval))).collect();
-    Curve { points, most: Some((push.serf_page_time(0.99) * interval) as Micros), events: 0, complete: 0 }
+    Curve {
+        points,
+        most: Some((push.serf_page_time(0.99) * interval) as Micros),
+        cut_short: None,
+        events: 0,
+        complete: 0,
+    }
 }
 
 /// What `swim-sim convergence` measures: gossip alone, without probes or full syncs.
-fn by_gossip(scene: &Scene) -> Arrivals {
+fn by_gossip(scene: &Scene) -> Vec<Arrivals> {
     let in_micros = |times: &[f64]| times.iter().map(|seconds| (seconds * 1e6) as Micros).collect();
-    play(scene).iter().map(|spread| in_micros(&spread.times)).collect()
+    play(scene).iter().map(|spread| Arrivals { times: in_micros(&spread.times), cut_short: None }).collect()
 }
 
-fn by_native_protocol(scene: &Scene) -> Arrivals {
-    let latency = Latency::Constant(scene.delay);
-    let setup = Setup { mode: Mode::Ours, members: scene.nodes, seed: scene.seed, latency, service: Duration::ZERO };
-    let mut cluster = Cluster::form(setup);
-    let live = Vec::from_iter(0..scene.live());
-    cluster.set_loss(scene.loss);
-    (live.len()..scene.nodes).for_each(|member| cluster.unplug(member));
-
-    // The members soon know of the failed ones, so only the first event meets them undetected, as gossip does.
-    let events = if live.len() < scene.nodes { 1 } else { scene.updates };
-    let mut now = 0;
-    let mut arrivals = Vec::new();
-    for number in 0..events {
-        cluster.send_event((scene.seed as usize + number * 7) % live.len(), number);
-        let mut progress = Progress::begin(Goal::Event(number), now, &cluster, &live);
-        let deadline = now + AXIS_END;
-        while progress.took().is_none() && now < deadline {
-            now += STEP;
-            progress.follow(&cluster.run_to(now).0, &[]);
-        }
-        arrivals.push(progress.reached().into_iter().map(|(_, took)| took).collect());
-    }
-    arrivals
-}
-
-/// Times from 0.1 ms to [`AXIS_END`], which are evenly spaced on a logarithmic axis.
+/// Times from 0.1 ms to 100 s, which are evenly spaced on a logarithmic axis.
 fn axis() -> impl Iterator<Item = Micros> {
     (0..=240).map(|step| (100.0 * 10_f64.powf(f64::from(step) / 40.0)).round() as Micros)
 }
@@ -168,6 +160,3 @@ fn within(what: &str, value: i64, range: RangeInclusive<u64>) -> Result<u64, Str
 const DELAY: Duration = Duration::from_millis(1);
 const CLUSTERS: u64 = 8;
 const EVENTS_EACH: usize = 5;
-/// An event of the native protocol is followed until then, in steps of [`STEP`].
-const AXIS_END: Micros = 100_000_000;
-const STEP: Micros = 500_000;

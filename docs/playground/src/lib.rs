@@ -4,7 +4,7 @@
 //! - `link.rs` is a run as text: its size, its seed and the visitor's actions.
 //! - `run.rs` plays a link on two clusters (`cluster.rs`), whose packets `packets.rs` collects.
 //! - `progress.rs` measures how long each cluster needs after an action.
-//! - `convergence.rs` measures the curves of the chart.
+//! - `convergence.rs` measures the curves of the chart. `trial.rs` measures one native cluster for it.
 
 mod cluster;
 mod convergence;
@@ -14,6 +14,7 @@ mod link;
 mod packets;
 mod progress;
 mod run;
+mod trial;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -45,7 +46,7 @@ enum Request {
     Advance { until: Micros, selected: usize },
     /// Starts to measure the curves of the chart.
     Study(Inputs),
-    /// Measures one more cluster, and returns the curves so far.
+    /// Takes one short step of the measurement, and returns the curves so far.
     Measure,
 }
 

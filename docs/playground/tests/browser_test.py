@@ -63,6 +63,11 @@ class Playground(BrowserTest):
         for side in "serf", "native":
             expect(page.locator(f"#pg-{side} .{part}")).to_contain_text(text)
 
+    def measure(self, page: Page, **inputs: int) -> None:
+        for name, value in inputs.items():
+            retype(page.locator(f"#pg-inputs [name={name}]"), str(value))
+        self.press(page, "Measure")
+
     def stop_clock(self, page):
         """Returns the time and the digests at which it has stopped."""
         page.select_option("#pg-clock", "stopped")
@@ -275,15 +280,31 @@ class Playground(BrowserTest):
         expect(page.locator("#pg-findings li")).to_have_count(3)
         expect(page.locator("#pg-findings")).to_contain_text("without Serf's periodic repair")
 
-        retype(form.locator("[name=members]"), "2")
-        retype(form.locator("[name=failed]"), "90")
-        self.press(page, "Measure")
-        expect(status).to_contain_text("none is left")
+        self.measure(page, members=2, failed=90)
+        expect(status).to_contain_text("nobody is left")
 
-        retype(form.locator("[name=members]"), "300")
-        self.press(page, "Measure")
+        self.measure(page, members=300)
         self.press(page, "Cancel")
         expect(status).to_contain_text("Cancelled")
+
+    def test_a_large_lossy_cluster_shows_progress_and_has_a_bound(self) -> None:
+        page = self.open("members=10&do=")
+        self.stop_clock(page)
+        self.measure(page, members=300, loss=90)
+        page.evaluate("""() => {
+            const bar = document.getElementById("pg-measured");
+            window.shares = [];
+            new MutationObserver(() => shares.push(bar.value)).observe(bar, { attributeFilter: ["value"] });
+        }""")
+        expect(page.locator("#pg-status")).to_have_text(re.compile(r"Measuring cluster \d of 8…"))
+        for share in 0.25, 0.5, 0.75:
+            page.wait_for_function("share => shares.at(-1) >= share", arg=share)
+        expect(page.locator("#pg-status")).to_have_text("Measured.")
+        expect(page.locator("#pg-findings")).to_contain_text("reached its limit of packets")
+        photograph(page.locator("#pg-convergence"), "chart-cut-short")
+        shares = page.evaluate("shares")
+        self.assertEqual(shares, sorted(shares))
+        self.assertGreater(len({share for share in shares if 0 < share < 1 / 8}), 3, "within the first cluster")
 
     def test_a_tiny_window_does_not_stop_the_run(self) -> None:
         page = self.open("members=10&do=1000000-cut", viewport={"width": 100, "height": 400})

@@ -230,8 +230,10 @@ fn the_chart_has_measured_curves_beside_the_formula() {
 fn the_chart_refuses_inputs_outside_its_limits_and_measures_those_at_them() {
     let inputs =
         |members, failed| json!({ "interval": 2000, "fanout": 1, "members": members, "loss": 90, "failed": failed });
-    assert_eq!(Page::new().error(json!({ "study": inputs(2, 90) })), "if 90 % of 2 members have failed, none is left");
+    for failed in [50, 90] {
+        assert!(Page::new().error(json!({ "study": inputs(2, failed) })).contains("nobody is left to receive"));
+    }
     assert_eq!(Page::new().error(json!({ "study": inputs(301, 0) })), "the number of members must be from 2 to 300");
-    assert_eq!(Page::new().study(inputs(2, 50))["gossip"]["complete"], 20);
+    assert_eq!(Page::new().study(inputs(2, 0))["gossip"]["events"], 20);
     assert_eq!(Page::new().study(inputs(10, 50))["gossip"]["most"], Value::Null);
 }
