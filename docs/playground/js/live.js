@@ -1,6 +1,8 @@
 // The two live clusters: their controls, their clock, and the link in the browser's address.
 
+import * as address from "./address.js";
 import { CURVES, drawChart } from "./chart.js";
+import { element, setText } from "./page.js";
 import { fillLegend, lineSymbol } from "./pen.js";
 import { Ring, SYMBOLS } from "./ring.js";
 import * as words from "./words.js";
@@ -15,8 +17,6 @@ const FAST_FORWARD = 60;
 /** The automatic clock does not fast-forward for this long after an action. */
 const AFTERMATH = 10 * words.SECOND;
 
-const element = (name) => document.getElementById(`pg-${name}`);
-
 export class Live {
   /** `build` has the `version` of this build, and `real`, the times of real agents for some actions. */
   constructor(ask, build) {
@@ -27,10 +27,7 @@ export class Live {
     this.drawnAt = -Infinity;
     element("motion").checked = !matchMedia("(prefers-reduced-motion: reduce)").matches;
     this.listen();
-    this.drawLegends();
-    if (!this.openAddress()) {
-      this.open("");
-    }
+    this.openAddress();
     requestAnimationFrame((wall) => this.tick(wall, wall));
   }
 
@@ -51,25 +48,23 @@ export class Live {
     element("replay").onclick = () => restart(this.run.link);
     element("reseed").onclick = () => restart(`${this.run.link}&seed=${Math.floor(Math.random() * 1e9)}`);
     element("reset").onclick = () => restart(`members=${this.run.members}&seed=${this.run.seed}&do=`);
-    addEventListener("hashchange", () => this.openAddress());
-    // A link to the present address changes nothing, but should play its run again.
-    addEventListener("click", ({ target }) => {
-      if (target.closest("a")?.href === location.href) {
-        this.openAddress();
-      }
-    });
+    element("copy").onclick = () => this.copyLink();
+    addEventListener("popstate", () => this.openAddress());
   }
 
-  /** Opens the run in the browser's address. Returns false if the address is empty or names a heading. */
+  /** Opens the run in the browser's address, unless only the heading or the search has changed. */
   openAddress() {
-    // No valid link is nearly this long, so the rest need not be copied.
-    const link = percentDecoded(location.hash.slice(1, 10_000));
-    if (link === "" || document.getElementById(link)) {
-      return false;
+    const brought = address.runInFragment();
+    const link = brought || address.runInQuery();
+    if (!brought && link === this.shown) {
+      return;
     }
     try {
       notify("");
       this.open(link);
+      if (brought) {
+        address.showRun(link);
+      }
       const { version } = this.run;
       if (version !== null && version !== this.build.version) {
         const unchecked = link.startsWith("check=") ? "" : " The link has no checksum, so it may also be incomplete.";
@@ -81,14 +76,20 @@ export class Live {
       // Any action would look like a part of the link.
       this.open("do=");
       notify(`This link cannot be played: ${error.message}.`);
+      if (brought) {
+        address.removeQuery();
+      }
     }
-    element("live").scrollIntoView();
-    return true;
+    this.shown = address.runInQuery();
+    if (link && !address.namesHeading()) {
+      element("live").scrollIntoView();
+    }
   }
 
   open(link) {
     this.run = this.ask({ open: link });
     this.frame = undefined;
+    setText(element("copied"), "");
     this.selected = Math.min(this.selected, this.run.members - 1);
     const names = Array.from({ length: this.run.members }, (_, member) => new Option(`n${member}`, member));
     element("member").replaceChildren(...names);
@@ -119,8 +120,20 @@ export class Live {
 
   /** Puts the run into the browser's address. Any notice was about the run before. */
   publish() {
-    history.replaceState(null, "", `#${this.ask({ share: this.build.version })}`);
+    this.shown = this.ask({ share: this.build.version });
+    address.showRun(this.shown);
     notify("");
+    setText(element("copied"), "");
+  }
+
+  async copyLink() {
+    this.publish();
+    try {
+      await navigator.clipboard.writeText(location.href);
+      setText(element("copied"), "Copied.");
+    } catch {
+      setText(element("copied"), "The browser does not allow that, so copy the link from its address bar.");
+    }
   }
 
   select(member) {
@@ -195,14 +208,18 @@ export class Live {
     setText(element("next"), this.next ? words.preview(this.next, frame.loss) : "");
     setText(element("time"), `${action ? `${words.duration(action.age)} later. ` : ""}${words.speed(this.speed())}`);
     this.drawLoss();
+    const countsAlarms = action !== null && !words.isNews(action);
+    if (countsAlarms !== this.countsAlarms) {
+      this.countsAlarms = countsAlarms;
+      this.drawLegends();
+    }
 
     const curves = {};
     const outcomes = [];
     for (const [index, [name, title]] of Object.entries(SIDES).entries()) {
       const side = frame.sides[index];
       this.drawSide(name, side);
-      const waiting = action && words.isNews(action) ? side.waiting : [];
-      this.rings[index].draw(frame, side, waiting, this.selected, this.drawnAt);
+      this.rings[index].draw(frame, side, countsAlarms, this.selected, this.drawnAt);
       if (action) {
         curves[name] = staircase(side, action.age);
       }
@@ -222,9 +239,10 @@ export class Live {
     const part = (kind) => element(name).querySelector(`.${kind}`);
     const real = this.build.real[action?.verb]?.[name];
     setText(part("result"), action ? words.result(action, side) : "");
-    setText(part("packets"), action ? words.packets(side) : "");
+    part("result").classList.toggle("wrong", this.countsAlarms && side.reached.length > 0);
+    setText(part("packets"), action && !this.countsAlarms ? words.packets(side) : "");
     setText(part("real"), real ? words.realAgents(name, real) : "");
-    setText(part("view"), words.view(selected, this.frame.members[selected], side));
+    setText(element(`${name}-view`), words.view(selected, this.frame.members[selected], side));
   }
 
   drawLoss() {
@@ -233,10 +251,9 @@ export class Live {
 
   drawLegends() {
     fillLegend(element("symbols"), SYMBOLS);
-    const curves = Object.entries(SIDES).map(([name, title]) => [
-      `share that knows, ${title}`,
-      lineSymbol(CURVES[name]),
-    ]);
+    const share = this.countsAlarms ? "share that has raised a false alarm (lower is better)" : "share that knows";
+    element("progress").ariaLabel = `The ${share}, over time`;
+    const curves = Object.entries(SIDES).map(([name, title]) => [`${share}, ${title}`, lineSymbol(CURVES[name])]);
     fillLegend(element("curves"), curves);
   }
 }
@@ -250,11 +267,6 @@ function parseAction(step, now) {
   return { verb, value, age: now - step[0] };
 }
 
-/** A valid link is ASCII. Unlike `decodeURIComponent`, this does not throw if the link was cut within an escape. */
-function percentDecoded(text) {
-  return text.replace(/%(?:25)*([0-7][\da-f])/gi, (_, code) => String.fromCharCode(Number.parseInt(code, 16)));
-}
-
 /** The share of the members that have reached the goal, from the action until `now`. */
 function staircase({ reached, watched }, now) {
   const steps = reached.flatMap(([, time], before) => [before, before + 1].map((count) => [time, count / watched]));
@@ -263,11 +275,4 @@ function staircase({ reached, watched }, now) {
 
 function notify(text) {
   setText(element("notice"), text);
-}
-
-/** Leaves an unchanged text alone, so that it can be selected, and is not announced again. */
-function setText(target, text) {
-  if (target.textContent !== text) {
-    target.textContent = text;
-  }
 }

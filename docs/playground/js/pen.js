@@ -45,6 +45,15 @@ export class Pen {
     }
   }
 
+  triangle([x, y], radius, fill) {
+    this.context.beginPath();
+    this.context.lineTo(x, y - radius);
+    this.context.lineTo(x + radius, y + radius);
+    this.context.lineTo(x - radius, y + radius);
+    this.context.fillStyle = this.colour(fill);
+    this.context.fill();
+  }
+
   cross([x, y], radius, style) {
     for (const slope of [1, -1]) {
       const from = [x - radius, y - slope * radius];

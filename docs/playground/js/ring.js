@@ -20,6 +20,7 @@ export const SYMBOLS = [
   ["running", (pen, at) => drawMember(pen, at, 6, {})],
   ["does not know yet", (pen, at) => drawInBothColours(pen, at, { isWaiting: true })],
   ["knows", (pen, at) => drawInBothColours(pen, at, { knows: true })],
+  ["has raised a false alarm", (pen, at) => drawMember(pen, at, 6, { isWrong: true })],
   ["stopped", (pen, at) => drawMember(pen, at, 6, { condition: "stopped" })],
   ["paused", (pen, at) => drawMember(pen, at, 6, { condition: "paused" })],
   ["selected", (pen, at) => drawSelection(pen, at, 4)],
@@ -55,8 +56,8 @@ export class Ring {
     this.flights = [];
   }
 
-  /** `waiting` lists the members that have yet to hear some news. */
-  draw(frame, side, waiting, selected, wall) {
+  /** If the action `countsAlarms`, the members that have responded to it are wrong. Otherwise they know some news. */
+  draw(frame, side, countsAlarms, selected, wall) {
     const pen = new Pen(this.canvas);
     const count = frame.members.length;
     const centre = [pen.width / 2, pen.height / 2];
@@ -76,10 +77,12 @@ export class Ring {
     }
     pen.setOpacity(1);
 
-    const knowing = new Set(side.reached.map(([member]) => member));
+    const reached = new Set(side.reached.map(([member]) => member));
     for (const [member, condition] of frame.members.entries()) {
-      const look = { condition, colour: this.colour, knows: knowing.has(member), isWaiting: waiting.includes(member) };
-      drawMember(pen, this.places[member], size, look);
+      const response = countsAlarms
+        ? { isWrong: reached.has(member) }
+        : { knows: reached.has(member), isWaiting: side.waiting.includes(member) };
+      drawMember(pen, this.places[member], size, { condition, colour: this.colour, ...response });
       drawMark(pen, placeAt(member, radius + size + 9), side.reputations[member]);
     }
     drawSelection(pen, this.places[selected], size);
@@ -124,7 +127,7 @@ function between(from, to, part) {
   return [from[0] + (to[0] - from[0]) * part, from[1] + (to[1] - from[1]) * part];
 }
 
-function drawMember(pen, at, size, { condition, colour, knows, isWaiting }) {
+function drawMember(pen, at, size, { condition, colour, knows, isWaiting, isWrong }) {
   if (condition === "stopped") {
     pen.cross(at, size, { colour: "fg", width: 2.5 });
   } else if (condition === "paused") {
@@ -132,6 +135,8 @@ function drawMember(pen, at, size, { condition, colour, knows, isWaiting }) {
       const ends = [-size, size].map((down) => [x, at[1] + down]);
       pen.line(ends, { colour: "fg", width: size / 2 });
     }
+  } else if (isWrong) {
+    pen.triangle(at, size, "alarm");
   } else if (knows || isWaiting) {
     pen.circle(at, size, { fill: knows ? colour : "bg", colour, width: Math.min(1.5, size / 3) });
   } else {

@@ -14,11 +14,11 @@ const ACTIONS = {
   event: [(who) => `n${who} sends an event.`, "have the event"],
   kill: [(who) => `n${who} is killed, and its host closes its connections.`, "know of the failure"],
   unplug: [(who) => `n${who} loses power, and falls silent.`, "know of the failure"],
-  stall: [(who) => `n${who} is paused for 2 s.`, "have reported it as failed"],
-  pause: [(who) => `n${who} is paused for 10 s.`, "have reported it as failed"],
+  stall: [(who) => `n${who} is paused for 2 s.`, "have wrongly reported it as failed"],
+  pause: [(who) => `n${who} is paused for 10 s.`, "have wrongly reported it as failed"],
   cut: [() => "A third of the members is cut off.", "list the whole other side as failed"],
   heal: [(_, loss) => healing(loss), "list all members as alive"],
-  loss: [(percent) => `The network loses ${percent} % of the packets.`, "have reported a healthy member as failed"],
+  loss: [(percent) => `The network loses ${percent} % of the packets.`, "have wrongly reported a failure"],
 };
 
 function healing(loss) {
@@ -51,7 +51,8 @@ export function result(action, side) {
     return "All members already listed it as failed";
   }
   if (isDone(side)) {
-    return `All ${side.watched} ${deed} after ${duration(side.reached.at(-1)[1])}`;
+    const [, took] = side.reached.at(-1);
+    return took === 0 ? `All ${side.watched} already ${deed}` : `All ${side.watched} ${deed} after ${duration(took)}`;
   }
   return `${side.reached.length} of ${side.watched} ${deed}`;
 }

@@ -59,14 +59,24 @@ class Playground(BrowserTest):
     def press(self, page, name):
         page.get_by_role("button", name=name, exact=True).click()
 
-    def expect_both(self, page, text, part="result"):
+    def expect_both(self, page, text, part=" .result"):
         for side in "serf", "native":
-            expect(page.locator(f"#pg-{side} .{part}")).to_contain_text(text)
+            expect(page.locator(f"#pg-{side}{part}")).to_contain_text(text)
 
     def measure(self, page: Page, **inputs: int) -> None:
         for name, value in inputs.items():
             retype(page.locator(f"#pg-inputs [name={name}]"), str(value))
         self.press(page, "Measure")
+
+    def expect_same_run(self, address: str, link: str) -> Page:
+        """Opens an address as its receiver does, and compares the clusters with those of `link`."""
+        page = self.new_page()
+        page.goto(address)
+        page.wait_for_selector("#pg-live[data-digests]")
+        expect(page.locator("#pg-notice")).to_be_empty()
+        now, digests = self.stop_clock(page)
+        self.assertEqual(digests, native_digests(link, now))
+        return page
 
     def stop_clock(self, page):
         """Returns the time and the digests at which it has stopped."""
@@ -82,19 +92,19 @@ class Playground(BrowserTest):
             ("n1", "Send an event", "All 10 have the event after"),
             ("n2", "Kill", "All 9 know of the failure after"),
             ("n3", "Unplug", "All 8 know of the failure after"),
-            ("n4", "Pause 2 s", "0 of 7 have reported it as failed"),
-            ("n5", "Pause 10 s", "have reported it as failed"),
+            ("n4", "Pause 2 s", "0 of 7 have wrongly reported it as failed"),
+            ("n5", "Pause 10 s", "have wrongly reported it as failed"),
             ("n5", "Cut a third off", "list the whole other side as failed after"),
             ("n2", "Heal and restart", "list all members as alive after"),
         ]:
             page.select_option("#pg-member", member)
             self.press(page, button)
             self.expect_both(page, result)
-        self.expect_both(page, "n2's view: 10 alive", "view")
+        self.expect_both(page, "n2's view: 10 alive", "-view")
         page.locator("#pg-loss").fill("20")
         expect(page.locator("#pg-story")).to_have_text("The network loses 20 % of the packets.")
 
-        link = page.url.partition("#")[2]
+        link = urlsplit(page.url).query
         verbs = re.findall(r"\d-([a-z]+)", link.partition("do=")[2])
         self.assertEqual(verbs, ["event", "kill", "unplug", "stall", "pause", "cut", "heal", "loss"])
         now, digests = self.stop_clock(page)
@@ -127,7 +137,7 @@ class Playground(BrowserTest):
         self.press(page, "Start over")
         self.assertTrue(page.url.endswith("&do="))
         page.select_option("#pg-size", "100")
-        self.expect_both(page, "n0's view: 100 alive", "view")
+        self.expect_both(page, "n0's view: 100 alive", "-view")
 
     def test_a_click_selects_a_member_and_an_impossible_action_is_explained(self):
         page = self.open("members=10&do=0-kill-5")
@@ -135,7 +145,7 @@ class Playground(BrowserTest):
         size = ring.bounding_box()
         lowest = (size["height"] + min(size["width"], size["height"])) / 2 - 24
         ring.click(position={"x": size["width"] / 2, "y": lowest})
-        self.expect_both(page, "n5 has stopped.", "view")
+        self.expect_both(page, "n5 has stopped.", "-view")
         self.press(page, "Send an event")
         expect(page.locator("#pg-notice")).to_contain_text("n5 has stopped, so select another member")
 
@@ -157,7 +167,7 @@ class Playground(BrowserTest):
         self.stop_clock(page)
         self.press(page, "Send an event")
         self.press(page, "Cut a third off")
-        link = page.url.partition("#")[2]
+        link = urlsplit(page.url).query
         encoded = quote(link, safe="")
         for whole in encoded, quote(encoded), link.replace("&", "%26"):
             follow(page, "members=7")
@@ -171,6 +181,57 @@ class Playground(BrowserTest):
             expect(other.locator("#pg-story")).to_contain_text("calm")
             expect(other.locator("#pg-next")).to_be_empty()
             other.close()
+
+    def test_the_address_keeps_the_run_through_headings_and_searches(self) -> None:
+        link = "members=10&seed=5&do=0-kill-1"
+        page = self.open(link)
+        page.get_by_role("link", name="What you see").last.click()
+        self.assertTrue(page.url.endswith("#what-you-see"))
+        receiver = self.expect_same_run(page.url, link)
+        receiver.close()
+
+        self.stop_clock(page)
+        self.press(page, "Cut a third off")
+        before = self.stop_clock(page)
+        link = urlsplit(page.url).query
+        page.get_by_role("link", name="What to keep in mind").last.click()
+        page.click("#mdbook-search-toggle")
+        page.keyboard.type("gossip")
+        expect(page).to_have_url(re.compile("search=gossip"))
+        self.expect_same_run(f"{page.url}&utm_source=chat", link).close()
+        page.go_back()
+        self.assertEqual(self.stop_clock(page), before, "the run has not begun again")
+
+    def test_the_button_copies_a_link_to_the_run(self) -> None:
+        page = self.open("members=10&seed=5&do=0-kill-1")
+        self.press(page, "Copy link")
+        expect(page.locator("#pg-copied")).to_have_text("Copied.")
+        page.click("#mdbook-search-toggle")
+        page.keyboard.press("Control+v")
+        field = page.locator("#mdbook-searchbar")
+        expect(field).to_have_value(re.compile(r"\?check=\w+&version="))
+        self.expect_same_run(field.input_value(), "members=10&seed=5&do=0-kill-1").close()
+
+        page.evaluate("delete Navigator.prototype.clipboard")  # As on a site without TLS.
+        self.press(page, "Copy link")
+        expect(page.locator("#pg-copied")).to_contain_text("copy the link from its address bar")
+
+    def test_false_alarms_are_shown_as_wrong(self) -> None:
+        page = self.open("members=10&do=")
+        page.select_option("#pg-clock", "10 times as fast")
+        for action, side in ("loss-60", "serf"), ("pause-5", "native"):
+            follow(page, f"members=10&do=0-{action}")
+            result = page.locator(f"#pg-{side} .result")
+            expect(result).to_have_text(re.compile(r"All \d+ have .*reported .* after"))
+            self.assertEqual(page.locator(f"#pg-{side} .ring").evaluate(TOP_PIXEL), "198,40,40,255")
+            expect(result).to_contain_text("wrongly")
+            expect(result).to_have_css("color", "rgb(198, 40, 40)")
+            expect(page.locator("#pg-curves")).to_contain_text("false alarm (lower is better)")
+            photograph(page.locator("#pg-live"), f"false-alarms-{action}")
+            follow(page, "members=10&do=0-event-0")
+            self.expect_both(page, "All 10 have the event")
+            expect(page.locator("#pg-curves")).to_contain_text("share that knows")
+            expect(page.locator(".wrong")).to_have_count(0)
 
     def test_a_link_of_an_earlier_release_plays(self) -> None:
         page = self.open("version=0.1.8-0123abcd&members=10&seed=5&do=1000-kill-1")
@@ -232,6 +293,33 @@ class Playground(BrowserTest):
         page.get_by_role("link", name="crash", exact=True).click()
         expect(page.locator("#pg-story")).to_contain_text("n0 is killed")
         expect(page.locator("#pg-story")).to_be_in_viewport()
+
+    def test_the_result_of_the_first_run_is_on_the_first_screen(self) -> None:
+        # What a browser's bars leave of the screens of a small laptop and of two phones.
+        for width, height in (1366, 650), (375, 553), (360, 560):
+            page = self.open(viewport={"width": width, "height": height})
+            self.expect_both(page, "All 30 have the event after")
+            photograph(page, f"first-result-{width}")
+            self.assertEqual(page.evaluate("scrollY"), 0)
+            for result in page.locator(".result").all():
+                box = result.bounding_box()
+                self.assertLessEqual(box["y"] + box["height"], height, width)
+            page.close()
+
+    def test_on_a_phone_the_buttons_stay_in_place_and_a_refusal_is_in_view(self) -> None:
+        page = self.open("members=10&do=", viewport={"width": 360, "height": 560})
+        page.select_option("#pg-clock", "10 times as fast")
+        places = set()
+        for button in "Send an event", "Kill", "Cut a third off":
+            self.press(page, button)
+            self.expect_both(page, "after")
+            places.add(page.locator("#pg-member").evaluate("it => it.offsetTop"))
+        self.assertEqual(len(places), 1, places)
+        page.locator("#pg-member").evaluate("it => it.scrollIntoView({ block: 'center' })")
+        self.press(page, "Kill")
+        expect(page.locator("#pg-notice")).to_contain_text("n0 has stopped")
+        expect(page.locator("#pg-notice")).to_be_in_viewport()
+        photograph(page, "refusal")
 
     def test_the_first_link_of_a_page_skips_to_its_content(self) -> None:
         page = self.open()
@@ -305,6 +393,13 @@ class Playground(BrowserTest):
         shares = page.evaluate("shares")
         self.assertEqual(shares, sorted(shares))
         self.assertGreater(len({share for share in shares if 0 < share < 1 / 8}), 3, "within the first cluster")
+
+    def test_nothing_is_timed_if_nobody_has_to_find_out(self) -> None:
+        page = self.open("members=10&do=0-heal")
+        self.expect_both(page, "All 10 already list all members as alive")
+        self.measure(page, members=10, failed=90)
+        expect(page.locator("#pg-status")).to_contain_text("nobody is left to receive the event")
+        expect(page.locator("#pg-findings")).to_be_empty()
 
     def test_a_tiny_window_does_not_stop_the_run(self) -> None:
         page = self.open("members=10&do=1000000-cut", viewport={"width": 100, "height": 400})
