@@ -255,7 +255,7 @@ class Player:
                 await self.hold(trouble, seconds)
 
     async def lose(self, rate: float, seconds: float) -> None:
-        with self.record.fault("Other", []):
+        with self.record.fault({"Loss": round(rate * 100)}, []):
             async with firewall.dropping(f"numgen random mod 1000 <= {max(0, round(rate * 1000) - 1)}"):
                 await asyncio.sleep(seconds)
 

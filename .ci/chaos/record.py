@@ -43,7 +43,7 @@ class Record(History):
         return self.generations.get(identity(member, generation))
 
     @contextmanager
-    def fault(self, cause: str, machines: Sequence[str]) -> Iterator[None]:
+    def fault(self, cause: Entry, machines: Sequence[str]) -> Iterator[None]:
         start = now()
         try:
             yield
@@ -103,10 +103,11 @@ class Process:
 
     def told(self, news: Entry, at: float | None = None) -> None:
         self.note({"Told": [self.id, news]}, at)
+        self.listed = []  # The judge applies news to the list, so the next sample must be noted even if it is the same.
 
     def saw_value(self, member: str, key: str, version: int | None) -> None:
         self.seen[member, key] = version
-        self.told({"Value": {"member": member, "key": key, "version": version}})
+        self.note({"Told": [self.id, {"Value": {"member": member, "key": key, "version": version}}]})
 
     def leads(self, token: int, since: float, until: float) -> None:
         self.note({"Leads": {"process": self.id, "token": token, "since": self.record.moment(since)}}, until)

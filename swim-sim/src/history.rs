@@ -7,7 +7,7 @@
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use swim_core::{MemberInfo, Status};
+use swim_core::{Event, MemberEvent, MemberInfo, Status};
 
 use crate::digest::Digest;
 use crate::scenario::{Scenario, Stop};
@@ -86,8 +86,8 @@ pub enum Entry {
     Told(Pid, News),
     /// One of the process's [consumers](Start::consumers) has got something.
     Got { process: Pid, consumer: usize, receipt: Receipt },
-    /// A query has ended. It was sent at `since` to these processes, of which these have answered.
-    Asked { process: Pid, since: Duration, of: Vec<Pid>, answers: Vec<Pid>, is_complete: bool, within: Duration },
+    /// A query has ended.
+    Asked(Query),
     /// The process has led with this token at some moment between `since` and now.
     Leads { process: Pid, token: u64, since: Duration },
     /// A sample of the process's member list, with its own entry.
@@ -202,8 +202,28 @@ pub enum Cause {
     Proxy,
     /// A firewall or a limit that leaves a way around it. Until that is found, a member may feel isolated.
     Detour,
-    /// Anything else, such as a firewall, a full link or lost packets.
+    /// So many percent of all packets are lost.
+    Loss(u8),
+    /// Anything else, such as a firewall or a full link.
     Other,
+}
+
+/// A query, and what became of it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Query {
+    /// Who has asked.
+    pub process: Pid,
+    /// When.
+    pub since: Duration,
+    /// The processes that were asked.
+    pub of: Vec<Pid>,
+    /// Those that have answered, as often as they have.
+    pub answers: Vec<Pid>,
+    /// Whether the asker was told that all have answered.
+    pub is_complete: bool,
+    /// The player's bound for the answers.
+    pub within: Duration,
 }
 
 /// What a process tells about its cluster.
@@ -302,12 +322,10 @@ pub enum Claim {
     QuickReturn,
     /// No member but this one has refuted since then.
     NoRefutation { except: Pid, since: Duration },
-    /// All have the same incarnations, tags and values.
+    /// Each name has one process, all list exactly these, and have the same incarnations, tags and values.
     Agreement,
     /// All have the tags of these processes.
     Tags(Vec<Pid>),
-    /// No two processes run with one name.
-    OneName,
     /// The member events give the lists.
     ListsAsTold,
     /// All agree on how this process has ended.
@@ -358,6 +376,31 @@ pub enum Claim {
     HasLeader { away: Vec<String> },
     /// This leader has left, and another has taken over. Participants are ready this long after their start.
     QuickHandover { leader: Pid, ready_after: Duration },
+}
+
+impl News {
+    /// The news in an event about a member, or about the process's isolation.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "each player treats the other events in its own way")]
+    pub fn of(event: &Event, listed: impl Fn(&MemberInfo) -> Listed) -> Option<Self> {
+        Some(match event {
+            Event::Member { kind: MemberEvent::Join, member } => Self::Join(listed(member)),
+            Event::Member { kind: MemberEvent::Update, member } => Self::Update(listed(member)),
+            Event::Member { kind: MemberEvent::Leave, member } => Self::Leave(listed(member)),
+            Event::Member { kind: MemberEvent::Failed, member } => Self::Failed(listed(member)),
+            Event::Member { kind: MemberEvent::Reap, member } => Self::Reap(listed(member)),
+            Event::Restarted { member } => Self::Restarted(listed(member)),
+            Event::Isolated { .. } => Self::Isolated,
+            Event::IsolationOver { .. } => Self::IsolationOver,
+            _ => return None,
+        })
+    }
+}
+
+impl Fault {
+    /// A fault of the whole network.
+    pub const fn everywhere(cause: Cause, lasts: Duration) -> Self {
+        Self { cause, machines: Vec::new(), bridge: None, lasts }
+    }
 }
 
 impl Listed {

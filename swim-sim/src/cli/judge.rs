@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use swim_sim::history::{Claim, Entry, Head, News, Pid, Receipt};
+use swim_sim::history::{Claim, Entry, Head, News, Pid, Query, Receipt};
 use swim_sim::players::Player;
 use swim_sim::rules::Judge;
 use swim_sim::scenario::Scenario;
@@ -100,7 +100,7 @@ fn processes(entry: &Entry) -> Vec<Pid> {
         Entry::Got { process, receipt: Receipt::Event { origin, .. } | Receipt::Missed { origin, .. }, .. } => {
             origin.iter().map(|(sender, _)| *sender).chain([*process]).collect()
         }
-        Entry::Asked { process, of, answers, .. } => [&[*process][..], of, answers].concat(),
+        Entry::Asked(Query { process, of, answers, .. }) => [&[*process][..], of, answers].concat(),
         Entry::Stopping(process)
         | Entry::Ended { process, .. }
         | Entry::Sent { process, .. }

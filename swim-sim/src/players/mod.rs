@@ -67,6 +67,7 @@ impl Player {
             require!(self.supports(&step.what), "{self} cannot play {}", step.title(index));
         }
         require!(self == Self::Programs || scenario.scenes.is_empty(), "{self} cannot play scenes; only programs can");
+        require!(scenario.steps.is_empty() || scenario.scenes.is_empty(), "a scenario has steps or scenes, not both");
         if self != Self::Nodes {
             let members = scenario.nodes as usize;
             require!((3..=1000).contains(&members), "a scenario for {self} has 3 to 1000 members");

@@ -13,7 +13,11 @@ use crate::secs;
 /// The observer says that this member has failed, is leaving or has left.
 pub(super) fn true_failed(facts: &Facts, report: &mut Report, observer: &Process, member: &Listed) {
     if !observer.start.is_old {
-        let reached = subject(facts, observer, member).filter(|it| facts.hears(observer, it));
+        // No cut makes a member leave. A forced leave is among the other faults of the whole network.
+        let may_be_forced = facts.recent_faults().any(|it| it.cause == Cause::Other && it.machines.is_empty());
+        let is_false =
+            |it: &&Process| if member.status == Status::Failed { facts.hears(observer, it) } else { !may_be_forced };
+        let reached = subject(facts, observer, member).filter(is_false);
         let seen = reached.map(|it| format!("{} reports {} as {}", observer.name(), it.name(), member.status));
         report.forbid("true-failed", seen);
     }

@@ -43,7 +43,7 @@ fn true_causes((fault, is_still_down): (Cause, bool)) -> &'static [&'static str]
         (Cause::Deaf, true) => &["not_receiving", "unreachable"],
         (Cause::Mute, false) => &["not_sending"],
         (Cause::PowerOff | Cause::Cut | Cause::Partition | Cause::Mute, true) => &["unreachable"],
-        (Cause::Proxy | Cause::Detour | Cause::Other, _) => &[],
+        (Cause::Proxy | Cause::Detour | Cause::Loss(_) | Cause::Other, _) => &[],
     }
 }
 

@@ -259,17 +259,23 @@ fn lacking<'a>(
 
 /// Applies the guarantee's exceptions when a process ends.
 pub(super) fn close(facts: &mut Facts, id: Pid, how: Stop) {
-    let ends = Vec::from_iter(facts.processes.iter().map(|sender| sender.sent.len() as u64 + 1));
-    let Process { start, inbox, .. } = &mut facts.processes[id];
     let is_killed = how.is_sudden();
-    for (consumer, kind) in start.consumers.iter().enumerate().filter(|(_, kind)| **kind != Consumer::Bare) {
+    let Process { start, started, .. } = &facts.processes[id];
+    let (is_old, started, kinds) = (start.is_old, *started, start.consumers.clone());
+    for (consumer, kind) in kinds.iter().enumerate().filter(|(_, kind)| **kind != Consumer::Bare) {
+        let mut inbox = core::mem::take(&mut facts.processes[id].inbox);
         let mut receipts = core::mem::take(&mut inbox.accounts[consumer].receipts);
-        for (sender, end) in ends.iter().enumerate().filter(|(_, end)| **end > 1) {
-            if start.is_old {
-                inbox.set(consumer, sender, inbox.inherited(consumer, sender) + 1..*end, Mark::Unsure);
-            } else if is_killed && *kind == Consumer::Stream {
-                let on_their_way = inbox.last(consumer, sender, &SETTLED) + 1..*end;
-                inbox.set(consumer, sender, on_their_way, Mark::Unsure);
+        // The last release may lose what was due in it, and a stream what was on its way to it.
+        if is_old || is_killed && *kind == Consumer::Stream {
+            let since = receipts.last().filter(|_| !is_old).map_or(started, |(at, ..)| *at).saturating_sub(DUE);
+            for sender in facts.processes.iter().filter(|sender| !sender.sent.is_empty()) {
+                let had = if is_old {
+                    inbox.inherited(consumer, sender.id)
+                } else {
+                    inbox.last(consumer, sender.id, &SETTLED)
+                };
+                let earlier = sender.sent.partition_point(|(sent, _)| *sent < since) as u64;
+                inbox.set(consumer, sender.id, had.max(earlier) + 1..sender.sent.len() as u64 + 1, Mark::Unsure);
             }
         }
         // A power failure loses the last lines of the snapshot, and a kill a reader's last position.
@@ -281,6 +287,7 @@ pub(super) fn close(facts: &mut Facts, id: Pid, how: Stop) {
         for (_, sender, number) in receipts {
             inbox.set(consumer, sender, number..number + 1, Mark::Unsure);
         }
+        facts.processes[id].inbox = inbox;
     }
 }
 
@@ -306,8 +313,7 @@ fn unaccounted(facts: &Facts, process: &Process, consumer: usize, lasts: &[u64])
     all.sort_unstable();
     let mut reports = process.inbox.accounts[consumer].unnamed.clone();
     let (_, sender, number) = all.into_iter().find(|(sent, ..)| {
-        let fits =
-            |(at, left): &&mut (Duration, u64)| *left > 0 && at.checked_sub(*sent).is_some_and(|it| it < REPORTED);
+        let fits = |(at, left): &&mut (Duration, u64)| *left > 0 && at.checked_sub(*sent).is_some_and(|it| it < DUE);
         reports.iter_mut().find(fits).map(|(_, left)| *left -= 1).is_none()
     })?;
     Some(format!("has no word of event {number} of {sender} for consumer {consumer}"))
@@ -343,5 +349,6 @@ const GAP_WAIT: Duration = secs(30);
 const OLD: Duration = secs(60);
 const RETENTION: Duration = secs(3600);
 const DAY: Duration = secs(24 * 3600);
-/// A report without an origin stands only for events of this age, which allows for a round of faults.
-const REPORTED: Duration = secs(150);
+/// For how long an event may be on its way through a round of faults. No report without an origin, and no exception at
+/// the end of a process, covers older ones.
+const DUE: Duration = secs(150);

@@ -158,10 +158,19 @@ impl Facts {
         let separates = |fault: &Fault| {
             let [a, b] = machines.map(|machine| fault.machines.contains(machine));
             let is_bridged = machines.iter().any(|machine| fault.bridge.as_ref() == Some(machine));
-            if fault.cause == Cause::Pause {
-                return b && fault.lasts >= self.terms.tolerance;
+            match fault.cause {
+                Cause::Pause => b && fault.lasts >= self.terms.tolerance,
+                Cause::Loss(percent) => percent > LOSS_PERCENT_MAX || self.recent_faults().count() > 1,
+                Cause::Detour => false,
+                Cause::Crash
+                | Cause::PowerOff
+                | Cause::Cut
+                | Cause::Partition
+                | Cause::Deaf
+                | Cause::Mute
+                | Cause::Proxy
+                | Cause::Other => fault.machines.is_empty() || !is_bridged && a != b,
             }
-            fault.cause != Cause::Detour && (fault.machines.is_empty() || !is_bridged && a != b)
         };
         !self.recent_faults().any(separates)
     }
@@ -224,3 +233,6 @@ impl Process {
         now.saturating_sub(before)
     }
 }
+
+/// Up to this loss of packets, members still hear each other, unless there is another fault.
+const LOSS_PERCENT_MAX: u8 = 25;

@@ -57,9 +57,10 @@ pub(super) fn hear(facts: &mut Facts, report: &mut Report, id: Pid, member: &Lis
     // Of two processes that have run side by side, the departure may be about either.
     let has_preceded =
         |last: &Process, it: &Process| it.ended.is_some_and(|(at, _)| it.id == last.id || at <= last.started);
-    let dead = latest.filter(|last| facts.named(&member.name).all(|it| has_preceded(last, it))).map(|it| it.id);
+    let dead = latest.filter(|last| facts.named(&member.name).all(|it| has_preceded(last, it)));
+    let dead = dead.filter(|_| !observer.is_isolated).map(|it| it.id);
     // On a busy machine, the samples may stall while the log goes on.
-    if facts.terms.watched.is_some() && !member.is_live() {
+    if facts.terms.watched.is_some() && !matches!(news, News::Update(_) | News::Restarted(_)) {
         let listed = facts.processes[id].list.iter_mut().find(|it| it.name == member.name);
         listed.into_iter().for_each(|it| it.status = member.status);
     }

@@ -163,10 +163,7 @@ impl Judge {
             Entry::Published { process, key, version } => values::publish(facts, process, key, version),
             Entry::Told(process, news) => told(facts, report, process, news),
             Entry::Got { process, consumer, receipt } => events::receive(facts, report, process, consumer, receipt),
-            Entry::Asked { process, since, of, answers, is_complete, within } => {
-                let query = queries::Query { asker: process, since, of, answers, is_complete, within };
-                queries::answered(facts, report, query);
-            }
+            Entry::Asked(query) => queries::answered(facts, report, query),
             Entry::Leads { process, token, since } => leaders::sight(facts, report, process, token, since),
             Entry::Lists(process, list) => members::sample(facts, report, process, list),
             Entry::Counted(process, counters) => facts.processes[process].counters.push((at, counters)),
@@ -242,7 +239,6 @@ fn duty(facts: &Facts, claim: &Claim) -> Option<Duty> {
         Claim::NoRefutation { except, since } => lists::no_refutation(facts, except, since),
         Claim::Agreement => lists::agreement(),
         Claim::Tags(owners) => lists::tags(owners),
-        Claim::OneName => Duty::of("one-name", lists::twins),
         Claim::SameDeparture(process) => lists::same_departure(facts, process),
         Claim::ListsAsTold => Duty::of("events-give-list", members::untold),
         Claim::RestartSeen(process) => members::restart_seen(facts, process),

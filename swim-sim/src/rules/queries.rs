@@ -4,18 +4,8 @@ use core::time::Duration;
 
 use super::Report;
 use super::facts::Facts;
-use crate::history::{Message, Pid};
+use crate::history::{Message, Pid, Query};
 use crate::secs;
-
-/// See [`Entry::Asked`](crate::history::Entry::Asked).
-pub(super) struct Query {
-    pub(super) asker: Pid,
-    pub(super) since: Duration,
-    pub(super) of: Vec<Pid>,
-    pub(super) answers: Vec<Pid>,
-    pub(super) is_complete: bool,
-    pub(super) within: Duration,
-}
 
 pub(super) fn once(facts: &mut Facts, report: &mut Report, id: Pid, query: Message) {
     let process = &mut facts.processes[id];
@@ -25,20 +15,22 @@ pub(super) fn once(facts: &mut Facts, report: &mut Report, id: Pid, query: Messa
 
 pub(super) fn answered(facts: &Facts, report: &mut Report, mut query: Query) {
     let names = |ids: &[Pid]| Vec::from_iter(ids.iter().map(|id| facts.processes[*id].name()));
-    let asker = facts.processes[query.asker].name();
+    let asker = facts.processes[query.process].name();
     query.of.sort_unstable();
     query.answers.sort_unstable();
     let is_calm = facts.disturbances == 0 && facts.round.is_some_and(|round| round + CALM <= query.since);
     let is_wrong = query.answers.array_windows().any(|[a, b]| a == b) || is_calm && query.answers != query.of;
+    let took = facts.now.saturating_sub(query.since);
+    let slow =
+        (is_calm && took > query.within).then(|| format!("the answers took {took:?} instead of {:?}", query.within));
     let seen = if is_wrong {
         Some(format!("{asker} has asked {:?}, and has answers of {:?}", names(&query.of), names(&query.answers)))
+    } else if is_calm && !query.is_complete {
+        Some(format!("{asker} was not told that all have answered"))
     } else {
-        (is_calm && !query.is_complete).then(|| format!("{asker} was not told that all have answered"))
+        slow.clone().filter(|_| took / 3 > query.within)
     };
-    let took = facts.now.saturating_sub(query.since);
-    if is_calm && seen.is_none() && took > query.within {
-        report.note_late("query-answered", format!("the answers took {took:?} instead of {:?}", query.within));
-    }
+    slow.filter(|_| seen.is_none()).into_iter().for_each(|slow| report.note_late("query-answered", slow));
     report.forbid("query-answered", seen);
 }
 

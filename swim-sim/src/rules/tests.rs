@@ -7,7 +7,7 @@ use swim_core::Status::{self, Alive, Failed, Leaving, Left};
 use super::*;
 use crate::history::Consumer::{self, Bare, Handler, Prompt, Reader, Stream};
 use crate::history::Entry::{Counted, Look, Refused, Round, Stopping, Told, Traffic};
-use crate::history::{Bounds, Cause, Counters, Fault, Listed, Receipt, Start};
+use crate::history::{Bounds, Cause, Counters, Fault, Listed, Query, Receipt, Start};
 use crate::scenario::{Scenario, Stop};
 use crate::{ms, secs};
 
@@ -28,7 +28,7 @@ impl Run {
             run.add(2.0, Told(process, News::Join(member(other, Alive))));
         }
         run.lists(3.0, &[0, 1, 2], [Alive; 3]);
-        run.claim(4.0, Claim::OneCluster).add(5.0, Round).add(20.0, Traffic(100.0)).ask(&[0, 1, 2]);
+        run.claim(4.0, Claim::OneCluster).add(5.0, Round).add(20.0, Traffic(100.0)).ask(51.0, &[0, 1, 2]);
         run.add(59.0, Entry::Published { process: 0, key: "k".into(), version: 2 });
         (0..3).for_each(|process| _ = run.value(61.0, process, 2));
         run.claim(62.0, Claim::Values);
@@ -37,7 +37,7 @@ impl Run {
             (0..3).for_each(|process| _ = run.got(100.1 + number as f64, process, number));
         }
 
-        run.fault(200.0, Cause::Cut, 30).add(205.0, Told(2, News::Isolated));
+        run.fault(200.0, Cause::Cut, 30).add(205.0, Told(2, News::Isolated)).add(231.0, Told(2, News::IsolationOver));
         for process in [0, 1] {
             run.add(206.0, Told(process, News::Failed(member(2, Failed))));
             run.add(231.0, Told(process, News::Join(member(2, Alive))));
@@ -104,6 +104,10 @@ impl Run {
         self.add(at, Entry::Fault(Fault { cause, machines: vec!["m2".into()], bridge: None, lasts: secs(seconds) }))
     }
 
+    fn everywhere(&mut self, cause: Cause) -> &mut Self {
+        self.add(40.0, Entry::Fault(Fault::everywhere(cause, secs(20))))
+    }
+
     fn lists(&mut self, at: f64, processes: &[Pid], statuses: [Status; 3]) -> &mut Self {
         let list = Vec::from_iter(statuses.into_iter().enumerate().map(|(number, status)| member(number, status)));
         processes.iter().fold(self, |run, process| run.add(at, Entry::Lists(*process, list.clone())))
@@ -136,9 +140,9 @@ impl Run {
         self.add(at + 0.01, Entry::Leads { process, token, since: Duration::from_secs_f64(at) })
     }
 
-    fn ask(&mut self, answers: &[Pid]) -> &mut Self {
+    fn ask(&mut self, at: f64, answers: &[Pid]) -> &mut Self {
         let (since, within, answers) = (secs(50), secs(3), answers.to_vec());
-        self.add(51.0, Entry::Asked { process: 0, since, of: vec![0, 1, 2], answers, is_complete: true, within })
+        self.add(at, Entry::Asked(Query { process: 0, since, of: vec![0, 1, 2], answers, is_complete: true, within }))
     }
 
     fn explain(&mut self, fault: Cause, is_still_down: bool, cause: &str) -> &mut Self {
@@ -174,6 +178,10 @@ const DOCTORED: &[(&str, Doctor)] = &[
     ("clusters-apart",   |run| run.add(50.0, Told(0, News::Join(member(9, Alive))))),
     ("one-name",         |run| run.start(350.0, 2, None, Stream)),
     ("true-list",        |run| run.without(&[0], 206.0..=206.0)),
+    ("true-list",        |run| {
+        run.fault(150.0, Cause::Pause, 2).add(155.0, Round).fault(170.0, Cause::Pause, 2).add(175.0, Round);
+        run.without(&[0], 206.0..=206.0)
+    }),
     ("quick-crash",      |run| run.without(&[0], 300.1..=300.1)),
     ("quick-crash",      |run| run.stop(500.0, 2, Stop::Crash, 0).lists(509.0, &[0, AGAIN], [Alive, Alive, Failed])),
     ("quick-crash",      |run| run.stop(500.0, 2, Stop::Crash, 0)),
@@ -186,6 +194,10 @@ const DOCTORED: &[(&str, Doctor)] = &[
         run.stop(500.0, 2, Stop::Shutdown, 0).start(501.0, 2, Some(2), Stream);
         run.add(520.0, Told(0, News::Failed(member(2, Failed))))
     }),
+    ("true-failed",      |run| run.everywhere(Cause::Loss(25)).add(50.0, Told(0, News::Failed(member(2, Failed))))),
+    ("true-failed",      |run| run.everywhere(Cause::Detour).add(50.0, Told(0, News::Failed(member(2, Failed))))),
+    ("true-failed",      |run| run.add(210.0, Told(0, News::Leave(member(2, Left))))),
+    ("true-isolated",    |run| run.everywhere(Cause::Loss(5)).add(50.0, Told(0, News::Isolated))),
     ("true-isolated",    |run| run.fault(30.0, Cause::Pause, 20).add(51.0, Told(2, News::Isolated))),
     ("true-isolated",    |run| run.add(50.0, Told(0, News::Isolated))),
     ("true-conflict",    |run| run.add(50.0, Told(0, News::Conflict))),
@@ -235,6 +247,11 @@ const DOCTORED: &[(&str, Doctor)] = &[
     ("event-or-missed",  |run| run.without(&[2], 103.0..=104.0)),
     ("event-or-missed",  |run| run.lose_event(106.0)),
     ("event-or-missed",  |run| {
+        let receipt = Receipt::Event { event: 9, origin: Some((2, 1)) };
+        run.without(&[1], 100.0..=106.0).add(290.0, Entry::Sent { process: 2, event: 9 });
+        (0..3).fold(run, |run, process| run.add(290.1, Entry::Got { process, consumer: 0, receipt }))
+    }),
+    ("event-or-missed",  |run| {
         let receipt = Receipt::Missed { count: 1, origin: None };
         run.without(&[2], 103.0..=104.0).add(390.0, Entry::Got { process: 2, consumer: 0, receipt })
     }),
@@ -251,8 +268,9 @@ const DOCTORED: &[(&str, Doctor)] = &[
     ("last-event",       |run| run.claim(50.0, Claim::QuickShutdown(ms(1002)))),
     ("quick-events",     |run| run.claim(101.05, Claim::QuickEvents { events: vec![1], paused: 2 })),
     ("quick-catch-up",   |run| run.claim(101.05, Claim::QuickCatchUp(vec![1]))),
-    ("query-answered",   |run| run.ask(&[0, 1])),
-    ("query-answered",   |run| run.ask(&[0, 1, 2, 0])),
+    ("query-answered",   |run| run.ask(51.0, &[0, 1])),
+    ("query-answered",   |run| run.ask(51.0, &[0, 1, 2, 0])),
+    ("query-answered",   |run| run.ask(60.0, &[0, 1, 2])),
     ("query-once",       |run| run.add(50.0, Told(1, News::Query(9))).add(50.0, Told(1, News::Query(9)))),
     ("one-leader",       |run| run.leads(400.1, 2, 2).leads(400.3, 2, 2)),
     ("token-grows",      |run| run.leads(410.1, 2, 1).leads(410.3, 2, 1)),
@@ -341,15 +359,23 @@ fn a_report_to_a_bare_node_excuses_no_later_event() {
 }
 
 #[test]
-fn a_detour_excuses_an_isolation_but_no_failure() {
-    for (news, expected) in [(News::Isolated, false), (News::Failed(member(0, Failed)), true)] {
+fn true_histories_pass() {
+    let failed = || Told(0, News::Failed(member(2, Failed)));
+    #[rustfmt::skip]
+    let table: [(&str, &dyn Fn(&mut Run) -> &mut Run); 5] = [
+        ("isolated behind a firewall", &|run| run.everywhere(Cause::Detour).add(50.0, Told(1, News::Isolated))),
+        ("heavy loss",                 &|run| run.everywhere(Cause::Loss(26)).add(50.0, failed())),
+        ("loss and a cut",             &|run| run.add(207.0, Entry::Fault(Fault::everywhere(Cause::Loss(5), secs(1))))
+                                                 .add(208.0, Told(0, News::Failed(member(1, Failed))))
+                                                 .add(209.0, Told(0, News::Join(member(1, Alive))))),
+        ("a flap between two samples", &|run| run.add(232.0, failed()).add(232.1, Told(0, News::Join(member(2, Alive))))),
+        ("a verdict in isolation",     &|run| run.without(&[2], 231.0..=231.0).add(305.0, Told(2, News::Join(member(1, Alive))))
+                                                 .add(305.1, Told(2, News::Failed(member(1, Failed))))),
+    ];
+    for (case, change) in table {
         let mut run = Run::faultless(Stream);
-        run.add(
-            40.0,
-            Entry::Fault(Fault { cause: Cause::Detour, machines: Vec::new(), bridge: None, lasts: secs(20) }),
-        );
-        run.add(50.0, Told(1, news));
-        assert_eq!(run.broken().iter().any(|rule| rule.starts_with("true-")), expected);
+        change(&mut run);
+        assert_eq!(run.broken(), BTreeSet::new(), "{case}");
     }
 }
 

@@ -48,6 +48,7 @@ pub(super) fn claims(facts: &Facts, entry: &Entry, bounds: Bounds) -> Vec<(Claim
 fn has_come_back_twice(facts: &Facts, machine: &String) -> bool {
     let recent =
         facts.faults.iter().filter(|(began, fault)| (facts.now - *began).saturating_sub(fault.lasts) < REMEMBERED);
+    let recent = recent.filter(|(_, fault)| fault.lasts >= facts.terms.tolerance);
     recent.filter(|(_, fault)| fault.machines.len() > 1 || fault.machines.contains(machine)).count() > 1
 }
 

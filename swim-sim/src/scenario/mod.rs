@@ -36,7 +36,7 @@ pub use self::setting::*;
 pub use self::shrink::Shrunk;
 pub use self::steps::*;
 
-/// A cluster, and what happens to it: first its steps, and then its scenes.
+/// A cluster, and what happens to it: either steps or scenes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scenario {

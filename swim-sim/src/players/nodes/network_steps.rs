@@ -127,8 +127,7 @@ impl Stage<'_> {
                 if self.network.effect(step) != Effect::Nothing {
                     self.harm(ms(step.lasts));
                 } else if !matches!(step.what, Act::Flood { .. }) {
-                    let (cause, lasts) = (Cause::Detour, ms(step.lasts));
-                    self.note(Entry::Fault(history::Fault { cause, machines: Vec::new(), bridge: None, lasts }));
+                    self.note(Entry::Fault(history::Fault::everywhere(Cause::Detour, ms(step.lasts))));
                 }
                 let faults = self.faults_of(&step.what).into_iter();
                 let imposed = faults.map(|(route, fault)| self.world.network_mut().impose(route, fault)).collect();

@@ -1,7 +1,7 @@
 //! Watches each step of a node: writes its events into the history, and applies the rules about its insides.
 
 use swim_core::serf::config::Life;
-use swim_core::{Event, Instant, MemberEvent};
+use swim_core::{Event, Instant};
 
 use crate::application::{Step, Watcher};
 use crate::digest::Digest;
@@ -91,22 +91,9 @@ pub(super) fn query_id(from: &[u8], name: &[u8], payload: &[u8]) -> Message {
     message(&[from, name, payload])
 }
 
-#[expect(clippy::wildcard_enum_match_arm, reason = "no rule needs the other events")]
+#[expect(clippy::wildcard_enum_match_arm, reason = "the other events are the same for all players")]
 fn entry(process: Pid, event: &Event) -> Option<Entry> {
     let news = match event {
-        Event::Member { kind, member } => {
-            let member = Listed::of(member, None);
-            match kind {
-                MemberEvent::Join => News::Join(member),
-                MemberEvent::Update => News::Update(member),
-                MemberEvent::Leave => News::Leave(member),
-                MemberEvent::Failed => News::Failed(member),
-                MemberEvent::Reap => News::Reap(member),
-            }
-        }
-        Event::Restarted { member } => News::Restarted(Listed::of(member, None)),
-        Event::Isolated { .. } => News::Isolated,
-        Event::IsolationOver { .. } => News::IsolationOver,
         Event::Query { from, name, payload, .. } if name.as_bytes() != STEP_QUERY => {
             News::Query(query_id(from.as_bytes(), name.as_bytes(), payload))
         }
@@ -115,7 +102,7 @@ fn entry(process: Pid, event: &Event) -> Option<Entry> {
             let event = str::from_utf8(name.strip_prefix(b"e")?).ok()?.parse().ok()?;
             return Some(Entry::Got { process, consumer: 0, receipt: Receipt::Event { event, origin: None } });
         }
-        _ => return None,
+        _ => News::of(event, |member| Listed::of(member, None))?,
     };
     Some(Entry::Told(process, news))
 }

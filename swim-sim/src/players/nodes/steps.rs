@@ -33,7 +33,7 @@ impl Stage<'_> {
     /// Notes that a step begins that may cause failures.
     pub(super) fn harm(&mut self, lasts: Duration) {
         self.harms += 1;
-        self.note(Entry::Fault(Fault { cause: Cause::Other, machines: Vec::new(), bridge: None, lasts }));
+        self.note(Entry::Fault(Fault::everywhere(Cause::Other, lasts)));
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "the other steps affect no node")]

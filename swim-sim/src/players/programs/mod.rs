@@ -65,7 +65,7 @@ fn terms(scenario: &Scenario) -> Terms {
     Terms {
         aftermath: setting.bound(setting.with_tolerance(AFTERMATH)),
         tolerance: TOLERANCE,
-        watched: (!scenario.steps.is_empty() && scenario.scenes.is_empty()).then_some(bounds),
+        watched: (!scenario.steps.is_empty()).then_some(bounds),
         ..Terms::default()
     }
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use swim_driver::internal::inbox::{self, Handler, Interest};
-use swim_driver::{Cluster, Event, Events, Member, MemberEvent, Options, Query, Runtime as _, Status, Watch};
+use swim_driver::{Cluster, Event, Events, Member, Options, Query, Runtime as _, Status, Watch};
 
 use super::record::{Process, Record, VALUE};
 use crate::history::{Entry, News, Pid, Start, message};
@@ -124,22 +124,12 @@ impl Program<'_> {
         }
     }
 
-    #[expect(clippy::wildcard_enum_match_arm, reason = "no rule is about the other events")]
     fn news(&self, event: &Event) -> Option<News> {
-        let listed = |member| self.record.borrow().listed(member);
-        Some(match event {
-            Event::Member { kind: MemberEvent::Join, member } => News::Join(listed(member)),
-            Event::Member { kind: MemberEvent::Update, member } => News::Update(listed(member)),
-            Event::Member { kind: MemberEvent::Leave, member } => News::Leave(listed(member)),
-            Event::Member { kind: MemberEvent::Failed, member } => News::Failed(listed(member)),
-            Event::Member { kind: MemberEvent::Reap, member } => News::Reap(listed(member)),
-            Event::Restarted { member } => News::Restarted(listed(member)),
-            Event::Isolated { .. } => News::Isolated,
-            Event::IsolationOver { .. } => News::IsolationOver,
-            Event::Conflict { .. } => News::Conflict,
-            Event::Query { name, payload, .. } => News::Query(message(&[b"query", name.as_bytes(), payload])),
-            _ => return None,
-        })
+        if let Event::Query { name, payload, .. } = event {
+            return Some(News::Query(message(&[b"query", name.as_bytes(), payload])));
+        }
+        let conflict = matches!(event, Event::Conflict { .. }).then_some(News::Conflict);
+        conflict.or_else(|| News::of(event, |member| self.record.borrow().listed(member)))
     }
 
     /// Notes the generations and the values that `watch` shows.

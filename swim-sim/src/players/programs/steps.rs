@@ -113,7 +113,8 @@ impl Operator<'_> {
             Act::Deaf { .. } => self.note_fault(Cause::Deaf, &machines, None, lasts),
             Act::Mute { .. } => self.note_fault(Cause::Mute, &machines, None, lasts),
             Act::Partition { .. } => self.note_fault(Cause::Cut, &machines, None, lasts),
-            Act::Cut { .. } | Act::Loss { .. } => self.note_fault(Cause::Other, &[], None, lasts),
+            Act::Loss { rate } => self.note_fault(Cause::Loss((rate * 100.0).round() as u8), &[], None, lasts),
+            Act::Cut { .. } => self.note_fault(Cause::Other, &[], None, lasts),
             Act::UserEvent { bytes, .. } if is_awake => _ = self.record.borrow_mut().say(machine, bytes > 100),
             Act::UserEvents { count, .. } if is_awake => {
                 (0..count).for_each(|_| _ = self.record.borrow_mut().say(machine, false));

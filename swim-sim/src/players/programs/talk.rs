@@ -7,7 +7,7 @@ use swim_driver::{Query, QueryAnswer};
 
 use super::record::Record;
 use super::{DELIVERY, Operator, Played, TOLERANCE};
-use crate::history::{Claim, Entry, Message, Pid};
+use crate::history::{self, Claim, Entry, Message, Pid};
 use crate::scenario::{Back, Setting, Stop, Topology};
 use crate::{ms, secs};
 
@@ -59,7 +59,7 @@ impl Operator<'_> {
                 answers.extend(record.running.values().find(|it| it.cluster.local().name == from).map(|it| it.id));
             }
         }
-        self.note(Entry::Asked { process: self.id(machine), since, of, answers, is_complete, within });
+        self.note(Entry::Asked(history::Query { process: self.id(machine), since, of, answers, is_complete, within }));
     }
 
     /// The leader, or else this member, sends an event and shuts down, after a burst or while 5 % of the packets are

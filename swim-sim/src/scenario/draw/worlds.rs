@@ -147,7 +147,7 @@ fn deal(seed: u64) -> (Scenario, Dealer) {
         set_clocks(&mut world, Clocks { error, are_corrected });
     }
     let transfer = dealer.deal("transfer", &[None, None, None, Some(Transfer::Values), Some(Transfer::State)]);
-    // It comes last, because its data would stretch the bounds of later scenes.
+    // It follows the scenes with traffic, whose bounds its data would stretch.
     let transfer = transfer.filter(|_| members <= 12).map(|it| Scene::Transfer(seed as usize % members, it));
     world.scenes.extend(transfer.map(|scene| (scene, None)));
     let queue = dealer.deal("long-queue", &[None, None, None, None, Some(secs(2)), Some(secs(4))]);
