@@ -29,7 +29,7 @@ from rig.waiting import PATIENCE, block_until
 
 SWIM = Path(sys.argv[1]).resolve()
 ADDRESSES = (f"127.{1 + os.getpid() % 250}.77.{host}" for host in itertools.count(1))
-PHONE = {"width": 375, "height": 800}
+PHONE = {"width": 360, "height": 800}
 TIME = r"\d+:\d\d:\d\d"
 NGINX = """
 daemon off;
@@ -55,6 +55,11 @@ http {
 def is_listening(ip: str, port: int) -> bool:
     with socket.socket() as probe:
         return probe.connect_ex((ip, port)) == 0
+
+
+def read(agent: Agent, path: str) -> Any:
+    with urlopen(f"http://{agent.bind}:7980/{path}") as answer:
+        return json.load(answer)
 
 
 def lane(page: Page, name: str) -> Locator:
@@ -212,6 +217,34 @@ class WebUi(BrowserTest):
             page.get_by_label("Search").fill(words)
             self.assertEqual(page.locator("td.name").all_text_contents(), found, words)
 
+    def test_a_whole_column_matches_exactly(self) -> None:
+        a = self.start("web-1", "-zone=eu-west-1a")
+        b = self.start("web-10", "-zone=eu-west-1ab", "-tag=status=new", join=a)
+        gone = self.start("old web", join=a)
+        page = self.open(a, 3)
+        gone.kill()
+        expect(lane(page, "old web")).to_be_visible()
+        for words, found in [
+            ("name=web-1", ["web-1"]),
+            ("name=web", []),
+            ("name=old web", ["old web"]),
+            ("web-1", ["web-1", "web-10"]),
+            ("zone=eu-west-1a", ["web-1"]),
+            ("zone=", ["web-1", "web-10"]),
+            ("zone", []),
+            ("status=failed", ["old web"]),
+            ("status=fail", []),
+            ("status=new", ["web-10"]),
+            ("status=alive zone=eu-west-1ab", ["web-10"]),
+            (f"address={b.bind}", ["web-10"]),
+            (f"address={b.bind}:7946", ["web-10"]),
+            (f"address={b.bind}:79", []),
+        ]:
+            page.get_by_label("Search").fill(words)
+            self.assertEqual(page.locator("td.name").all_text_contents(), found, words)
+            self.assertEqual(lane(page, "old web").count(), found.count("old web"), words)
+        self.assertIn("name=web-1", page.get_by_label("Search").get_attribute("placeholder"))
+
     def test_long_names_are_shown_whole_and_nothing_is_wider_than_the_screen(self) -> None:
         a = self.start("a", "-zone=eu-west-1a")
         names = [f"ip-10-0-1-{host}.eu-west-1.compute.internal" for host in (23, 24)] + ["x" * 120 + "-1"]
@@ -230,8 +263,7 @@ class WebUi(BrowserTest):
 
     def test_many_lanes_are_thin_until_the_times_are_shown(self) -> None:
         a, page = self.start("a"), self.new_page()
-        with urlopen(f"http://{a.bind}:7980/status") as answer:
-            status = json.load(answer)
+        status = read(a, "status")
         change = {"zone": None, "from": "alive", "to": "failed", "restart": False}
         changes = [{**change, "name": f"web-{index}", "age_ms": 50_000 - 1000 * index} for index in range(41)]
         status["timeline"] |= {"changes": changes, "span_ms": 60_000, "uptime_ms": 60_000}

@@ -84,15 +84,18 @@ const orders = {
 
 /**
  * Whether a member, or a member's change, contains every word of the search. Case is ignored, except that a `key=value`
- * must equal a whole tag.
+ * must equal a whole tag or column. An address may lack its port.
  */
 function isSought({ name, addr, shown, zone, tags = {} }) {
-  const pairs = Object.entries(tags).map((tag) => tag.join("="));
-  const fields = [name, addr, shown, zone].join("\n").toLowerCase();
-  // A tag may contain spaces, so take the matching tags out of the search before splitting it into words.
+  const columns = Object.entries({ name, address: addr, status: shown, zone }).filter(([, value]) => value);
+  const hosts = addr ? [["address", addr.replace(/^\[|\]?:\d+$/g, "")]] : [];
+  const tagPairs = Object.entries(tags).map((tag) => tag.join("="));
+  const pairs = [...tagPairs, ...[...columns, ...hosts].map((column) => column.join("="))];
+  // A value may contain spaces, so take the matching pairs out of the search before splitting it into words.
   const rest = pairs.reduce((text, pair) => text.replaceAll(` ${pair} `, " "), ` ${search.value} `).toLowerCase();
-  const isInTag = (word) => !/.=./.test(word) && pairs.some((pair) => pair.toLowerCase().includes(word));
-  return rest.split(/\s+/).every((word) => fields.includes(word) || isInTag(word));
+  const text = [...columns.map(([, value]) => value), ...tagPairs].join("\n").toLowerCase();
+  const isFound = (word) => text.includes(word) || columns.some(([key]) => word === `${key}=`);
+  return rest.split(/\s+/).every((word) => !/.=./.test(word) && isFound(word));
 }
 
 /** The members that the search finds, in the chosen order. */
