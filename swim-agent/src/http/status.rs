@@ -28,9 +28,12 @@ pub(super) async fn document(agent: &Agent) -> Option<Vec<u8>> {
     };
     let now = Instant::now();
     let past = agent.timeline.past(now);
+    let detection = agent.cluster.config().swim.detection_max(agent.cluster.standing().others + 1);
+    let catching_up = past.as_ref().is_some_and(|past| past.is_catching_up(now, detection));
     // The document grows with the cluster, and this thread also answers probes.
-    let write =
-        move || serde_json::to_vec(&Document { summary, timeline: past.as_ref().map(|it| Timeline::new(it, now)) });
+    let write = move || {
+        serde_json::to_vec(&Document { summary, catching_up, timeline: past.as_ref().map(|it| Timeline::new(it, now)) })
+    };
     spawn_blocking(write).await.ok()?.ok()
 }
 
@@ -62,6 +65,7 @@ fn election(agent: &Agent, name: &str, election: Election) -> Value {
 struct Document<'a> {
     #[serde(flatten)]
     summary: Summary,
+    catching_up: bool,
     timeline: Option<Timeline<'a>>,
 }
 

@@ -31,6 +31,7 @@ SWIM = Path(sys.argv[1]).resolve()
 ADDRESSES = (f"127.{1 + os.getpid() % 250}.77.{host}" for host in itertools.count(1))
 PHONE = {"width": 360, "height": 800}
 TIME = r"\d+:\d\d:\d\d"
+IS_DIMMED = 'getComputedStyle(document.querySelector("table")).opacity < 1'
 NGINX = """
 daemon off;
 master_process off;
@@ -172,6 +173,54 @@ class WebUi(BrowserTest):
         page.get_by_label("Search").fill("failed")
         expect(lane(page, "a")).to_have_count(0)
         expect(page.locator("#changed")).to_contain_text("This agent was paused")
+
+    def test_the_title_and_the_icon_show_that_there_is_no_answer(self) -> None:
+        a = self.start("a")
+        page = self.open(a, 1)
+        icon = page.locator("link[rel=icon]")
+        expect(page).to_have_title("1 alive · Members")
+        usual = icon.get_attribute("href")
+        a.kill()
+        expect(page).to_have_title("No answer · Members")
+        expect(icon).not_to_have_attribute("href", usual)
+        # This fails unless the icon is an image that the page may load.
+        icon.evaluate("icon => Object.assign(new Image(), { src: icon.href }).decode()")
+        a.start(SWIM)
+        expect(page).to_have_title("1 alive · Members")
+        expect(icon).to_have_attribute("href", usual)
+
+    def test_the_list_of_a_resumed_tab_is_dimmed_until_it_is_current(self) -> None:
+        page = self.open(self.start("a"), 1)
+        expect(page.locator("table")).to_have_css("opacity", "1")
+        at_next_request = page.evaluate(f"""() => new Promise((resolve) => {{
+            const original = fetch;
+            window.fetch = (...request) => (resolve([{IS_DIMMED}, document.title]), original(...request));
+            // As in a suspended tab, no timer fires in the meantime.
+            for (const end = Date.now() + 11000; Date.now() < end; );
+        }})""")
+        self.assertEqual(at_next_request, [True, "1 alive · Members"])
+        expect(page.locator("table")).to_have_css("opacity", "1")
+
+    def test_the_list_of_a_resumed_agent_is_dimmed_until_it_is_current(self) -> None:
+        a = self.start("a")
+        b, c = (self.start(name, join=a) for name in "bc")
+        page = self.open(a, 3)
+        a.process.signal(signal.SIGSTOP)
+        c.kill()
+        expect(page.locator("#banner")).to_contain_text("this list may be out of date")
+        block_until("the verdict on c", lambda: "failed" in b.ask("members", "-name=c"), PATIENCE)
+        page.evaluate(f"""() => {{
+            window.views = [];
+            const [banner, counts] = ["#banner", "#counts"].map((name) => document.querySelector(name));
+            const note = () => banner.textContent.includes("No answer") || views.push([{IS_DIMMED}, counts.innerText]);
+            new MutationObserver(note).observe(document.body, {{ subtree: true, childList: true, attributes: true }});
+        }}""")
+        a.process.signal(signal.SIGCONT)
+        expect(page.locator("#counts")).to_contain_text("1 failed")
+        expect(page.locator("table")).to_have_css("opacity", "1")
+        views = page.evaluate("views")
+        self.assertTrue(views[0][0], views)
+        self.assertTrue(all(is_dimmed or "1 failed" in counts for is_dimmed, counts in views), views)
 
     def test_a_restarted_agent_says_since_when_it_has_been_watching(self) -> None:
         a = self.start("a")

@@ -7,8 +7,10 @@ const PAUSE = 2000;
 const PAUSE_MAX = 5000;
 /** A request without an answer is given up after this many milliseconds. */
 const PATIENCE = 10000;
-/** Single requests may fail. After this many milliseconds without an answer, the list is marked as old. */
+/** Single requests may fail. A list is marked as old when the next one is this many milliseconds overdue. */
 const OLD_AFTER = 5000;
+/** The age of the list is checked at this interval, because nothing announces that the computer has slept. */
+const TICK = 250;
 /** More rows than this would make the browser slow. */
 const ROWS_MAX = 2000;
 /** By default, other agents list a failed member for this long. */
@@ -22,13 +24,17 @@ const ENCRYPTIONS = {
   optional: "still accepts unencrypted traffic",
   none: "not encrypted",
 };
+const ICONS = {
+  answered: "<circle cx='8' cy='8' r='6' fill='#238a55'/>",
+  unanswered: "<path d='M3 3 13 13M13 3 3 13' stroke='#d9333c' stroke-width='3'/>",
+};
 
 const [search, order, times] = ["#search", "#order", "#times"].map(find);
 const [notice, table, rows] = ["#notice", "table", "tbody"].map(find);
 
 /**
  * The last answer of the agent, and when it came. Its `status` is null if only the members have arrived. The ages in
- * the status count back from the list's `now`.
+ * the status count back from the list's `now`. The list is old from the time `expires` on.
  */
 let list = null;
 let listed = 0;
@@ -116,8 +122,6 @@ function fillCounts(element, members) {
 
 function showCounts() {
   fillCounts(find("#counts"), list.members);
-  const texts = [...find("#counts").children].map((item) => item.textContent);
-  document.title = `${texts.join(", ") || "No members"} · Members`;
 
   const zones = [...groupBy(list.members, (member) => member.zone ?? "")].sort(([a], [b]) => names.compare(a, b));
   const fill = (item, [zone, members]) => {
@@ -141,10 +145,11 @@ function showElections() {
 }
 
 /** Why the whole page may be wrong. Usually empty. */
-function warning(isOld) {
+function warning(isUnanswered) {
   if (list === null) return failure;
-  if (isOld) return `No answer since ${clock.format(listed)}, so this list may be out of date. ${failure}`;
+  if (isUnanswered) return `No answer since ${clock.format(listed)}, so this list may be out of date. ${failure}`;
   if (list.status === null) return "Cannot read /status, so this page shows only the list. A proxy may block it.";
+  if (list.status.catching_up) return "The agent is catching up after a pause, so this list may be out of date.";
   const { doubt } = list.status;
   return doubt === null ? "" : `This list may be incomplete: ${printable(doubt.replace(/\s+/g, " "))}.`;
 }
@@ -186,12 +191,30 @@ function showStatus(shown) {
   showTimeline(list, scopes.join(" and "), isWanted);
 }
 
-function show() {
-  const isOld = failure !== "" && Date.now() - listed > OLD_AFTER;
-  const shown = list === null ? [] : selected();
+/** Sets the title and the icon, which are all that a tab in the background shows. */
+function showTab(isUnanswered) {
+  const counts = [...find("#counts").children].map((item) => item.textContent).join(", ") || "No members";
+  const summary = list === null ? (isUnanswered ? "Error" : "Loading") : isUnanswered ? "No answer" : counts;
+  setText(find("title"), `${summary} · Members`);
+  const shape = isUnanswered ? ICONS.unanswered : ICONS.answered;
+  const image = `<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 16 16'>${shape}</svg>`;
+  const [icon, address] = [find("link[rel=icon]"), `data:image/svg+xml,${encodeURIComponent(image)}`];
+  if (icon.href !== address) icon.href = address;
+}
+
+/** Dims an old list. Only a failed request raises the alarm, because browsers delay the updates of hidden tabs. */
+function showAge() {
+  const isOld = list === null || Date.now() >= list.expires;
+  const isUnanswered = isOld && failure !== "";
   document.body.classList.toggle("old", isOld);
+  setText(find("#banner"), warning(isUnanswered));
+  showTab(isUnanswered);
+}
+
+function show() {
+  const shown = list === null ? [] : selected();
+  showAge();
   document.body.classList.toggle("timed", times.checked);
-  setText(find("#banner"), warning(isOld));
   setText(notice, remark(shown));
   if (list === null) return;
   setText(find("#source"), `As seen by ${printable(list.agent)} at ${clock.format(listed)}`);
@@ -230,7 +253,9 @@ function startOf(uptime) {
 }
 
 async function read() {
+  showAge();
   const start = Date.now();
+  let pause = PAUSE;
   const late = setTimeout(() => {
     failure = "Waiting for the agent.";
     show();
@@ -245,8 +270,14 @@ async function read() {
     const spells = new Map(status?.timeline.members.map((spell) => [spell.name, spell]));
     const uptime = status?.timeline.uptime_ms ?? 0;
     const started = startOf(uptime);
-    list = { agent, members, status, spells, started, now: started + uptime };
     listed = Date.now();
+    const took = listed - start;
+    // A late answer may have waited for a suspended tab.
+    const isOld = took > OLD_AFTER || status?.catching_up;
+    // Long lists are work for the agent, so ask for them less often.
+    if (!isOld) pause = Math.min(Math.max(PAUSE, 5 * took), PAUSE_MAX);
+    const expires = isOld ? 0 : listed + pause + OLD_AFTER;
+    list = { agent, members, status, spells, started, now: started + uptime, expires };
     failure = "";
     showCounts();
     showElections();
@@ -255,9 +286,7 @@ async function read() {
   }
   clearTimeout(late);
   show();
-  // Long lists are work for the agent, so ask for them less often.
-  const took = Date.now() - start;
-  setTimeout(read, failure ? PAUSE : Math.min(Math.max(PAUSE, 5 * took), PAUSE_MAX));
+  setTimeout(read, pause);
 }
 
 const filters = [...new URLSearchParams(location.search)].map(([name, value]) => `${name}=${value}`);
@@ -267,5 +296,7 @@ search.addEventListener("input", show);
 order.addEventListener("change", show);
 times.addEventListener("change", show);
 find("#period").addEventListener("change", show);
+document.addEventListener("visibilitychange", showAge);
+setInterval(showAge, TICK);
 show();
 read();
