@@ -337,6 +337,41 @@ class WebUi(BrowserTest):
         expect(lane(page, "b").get_by_text(re.compile(f"failed at {TIME}"))).to_be_visible()
         expect(page.locator("td.since").first).to_have_text(re.compile(f"since .*{TIME}"))
 
+    def test_the_keyboard_reaches_and_selects_each_command(self) -> None:
+        a = self.start("a")
+        b = self.start("b", join=a)
+        self.start("c", join=a)
+        page = self.open(a, 3)
+        b.kill()
+        expect(page.locator("code:not(:empty)")).to_have_count(2)
+        page.get_by_label("Show times").focus()
+        for command in lane(page, "b").locator("code"), page.locator("[data-status=failed] code"):
+            page.keyboard.press("Tab")
+            expect(command).to_be_focused()
+            self.assertEqual(page.evaluate("getSelection().toString()"), f"swim why -rpc-addr={a.rpc_address} b")
+        photograph(page, "keyboard")
+        page.keyboard.press("Tab")
+        expect(page.locator("code:empty:focus")).to_have_count(0)
+
+    def test_the_labels_of_the_axis_do_not_overlap(self) -> None:
+        a = self.start("a")
+        b = self.start("b", join=a)
+        page = self.open(a, 2, locale="en-US", timezone_id="Asia/Kolkata")
+        b.kill()
+        expect(page.locator("#axis")).to_be_visible()
+        script = """labels => labels.map((label) => {
+            const range = new Range();
+            range.selectNodeContents(label);
+            const { left, right } = range.getBoundingClientRect();
+            return [left, right];
+        })"""
+        for width in 320, 360, 720, 1100, 1400:
+            page.set_viewport_size({"width": width, "height": 800})
+            edges = list(itertools.chain(*page.locator("#axis span:visible").evaluate_all(script)))
+            self.assertGreaterEqual(len(edges), 6)
+            self.assertEqual(edges, sorted(edges), width)
+            photograph(page, f"axis-{width}")
+
     def test_behind_a_proxy_a_stopped_agent_gets_one_sentence(self) -> None:
         a = self.start("a")
         page = self.open(self.proxy(a), 1)

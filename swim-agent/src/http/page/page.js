@@ -64,7 +64,7 @@ function fillSince(cell, member) {
 
 function makeRow() {
   const columns = ["name", "status", "since", "rtt", "address", "zone"].map((column) => make("td", column));
-  return make("tr", "", ...columns, make("td", "tags", make("div"), make("code")));
+  return make("tr", "", ...columns, make("td", "tags", make("div"), makeCommand()));
 }
 
 function fillRow(row, member) {

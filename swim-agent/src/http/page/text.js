@@ -52,6 +52,14 @@ function make(tag, className = "", ...children) {
   return element;
 }
 
+/** An element for a command. It selects its text when it gets the focus, so that the keyboard can copy the command. */
+function makeCommand() {
+  const element = make("code");
+  element.tabIndex = 0;
+  element.addEventListener("focus", () => getSelection().selectAllChildren(element));
+  return element;
+}
+
 /** Changes a text only if it differs. Otherwise, each update would undo the reader's selection of the text. */
 function setText(element, text) {
   if (element.textContent !== text) element.textContent = text;

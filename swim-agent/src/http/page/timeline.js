@@ -50,7 +50,7 @@ function describeBar({ kind, begin, end, isOpen }, now) {
 function makeLane() {
   const track = make("div", "track");
   track.role = "img";
-  return make("div", "lane", make("span", "name", make("bdi")), track, make("code"), make("ol", "times"));
+  return make("div", "lane", make("span", "name", make("bdi")), track, makeCommand(), make("ol", "times"));
 }
 
 function fillLane(lane, changes, { period, known, now, rpcAddress, showsTimes }) {
