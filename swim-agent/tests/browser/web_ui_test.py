@@ -67,6 +67,23 @@ def lane(page: Page, name: str) -> Locator:
     return page.locator("#lanes .lane").filter(has=page.get_by_text(name, exact=True))
 
 
+def is_drawn_from_the_right(part: Locator, name: str) -> bool:
+    """Whether the first character of a name in the element is to the right of the name's last character."""
+    script = """(part, name) => {
+        const walker = document.createTreeWalker(part, NodeFilter.SHOW_TEXT);
+        let text = walker.nextNode();
+        while (!text.data.includes(name)) text = walker.nextNode();
+        const left = (offset) => {
+            const range = new Range();
+            range.setStart(text, text.data.indexOf(name) + offset);
+            range.setEnd(text, range.startOffset + 1);
+            return range.getBoundingClientRect().left;
+        };
+        return left(0) > left(name.length - 1);
+    }"""
+    return bool(part.evaluate(script, name))
+
+
 class WebUi(BrowserTest):
     def setUp(self) -> None:
         self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
@@ -371,6 +388,24 @@ class WebUi(BrowserTest):
             self.assertGreaterEqual(len(edges), 6)
             self.assertEqual(edges, sorted(edges), width)
             photograph(page, f"axis-{width}")
+
+    def test_a_number_before_a_hebrew_word_differs_from_a_number_after_it(self) -> None:
+        names = ["שרת-12", "12-שרת"]
+        a = self.start("a")
+        others = [self.start(name, f"-tag=host={name}", join=a) for name in names]
+        for other in others:
+            page = self.open(other, 1, f"?name={other.name}")
+            for part in "td.name", ".tags span", "#source", "#filter b":
+                self.assertTrue(is_drawn_from_the_right(page.locator(part), other.name), part)
+        page = self.open(a, 3)
+        for other in others:
+            other.kill()
+            expect(lane(page, other.name).locator(".failed")).to_be_visible()
+            for part in page.locator("code, .name").filter(has_text=other.name).all():
+                self.assertTrue(is_drawn_from_the_right(part, other.name), part)
+        photograph(page, "hebrew")
+        page.set_viewport_size(PHONE)
+        photograph(page.locator("body"), "hebrew-phone")
 
     def test_behind_a_proxy_a_stopped_agent_gets_one_sentence(self) -> None:
         a = self.start("a")

@@ -71,15 +71,14 @@ function fillRow(row, member) {
   const [name, status, since, rtt, address, zone, last] = row.cells;
   const [tags, command] = last.children;
   row.dataset.status = member.shown;
-  setText(name, printable(member.name));
+  setText(name, isolated(member.name));
   setText(status, member.shown);
   fillSince(since, member);
   setText(rtt, roundTrip(member));
   setText(address, member.addr);
   setText(zone, printable(member.zone ?? ""));
-  const texts = Object.entries(member.tags).map(([key, value]) => printable(`${key}=${value}`));
-  setChildren(tags, texts, () => make("span"), setText);
-  setText(command, member.status === "failed" ? whyCommand(member.name, list.status?.rpc_addr) : "");
+  setChildren(tags, Object.entries(member.tags), () => make("span"), (item, tag) => setText(item, ...pairParts(tag)));
+  setText(command, ...(member.status === "failed" ? whyCommand(member.name, list.status?.rpc_addr) : []));
 }
 
 const orders = {
@@ -135,8 +134,8 @@ function showCounts() {
 function showElections() {
   const fill = (item, { name, leader, reason, problem }) => {
     const [title, lead, fault] = item.children;
-    setText(title, `Election ${name}`);
-    setText(lead, printable(leader === null ? `No leader: ${reason}` : `${leader} leads`));
+    setText(title, "Election ", isolated(name));
+    setText(lead, ...(leader === null ? ["No leader: ", printable(reason)] : [isolated(leader), " leads"]));
     lead.className = leader === null ? "bad" : "";
     setText(fault, printable(problem ?? ""));
   };
@@ -176,8 +175,8 @@ function showWatching() {
 /** Says where to run the commands that the page offers. */
 function showWhy() {
   const flag = list.status === null ? ", with that agent's -rpc-addr" : "";
-  const place = `the host of the agent “${printable(list.agent)}”${flag}`;
-  setText(find("#why"), `To explain a failure, run its “swim why” command on ${place}.`);
+  const advice = "To explain a failure, run its “swim why” command on the host of the agent";
+  setText(find("#why"), `${advice} “`, isolated(list.agent), `”${flag}.`);
   find("#why").hidden = find("main code:not(:empty)") === null;
 }
 
@@ -217,7 +216,7 @@ function show() {
   document.body.classList.toggle("timed", times.checked);
   setText(notice, remark(shown));
   if (list === null) return;
-  setText(find("#source"), `As seen by ${printable(list.agent)} at ${clock.format(listed)}`);
+  setText(find("#source"), "As seen by ", isolated(list.agent), ` at ${clock.format(listed)}`);
   find("#tools").hidden = false;
   table.hidden = shown.length === 0;
   setChildren(rows, shown.slice(0, ROWS_MAX), makeRow, fillRow);
@@ -289,9 +288,9 @@ async function read() {
   setTimeout(read, pause);
 }
 
-const filters = [...new URLSearchParams(location.search)].map(([name, value]) => `${name}=${value}`);
+const filters = [...new URLSearchParams(location.search)];
 find("#filter").hidden = filters.length === 0;
-find("#filter b").textContent = filters.map(printable).join(", ");
+setText(find("#filter b"), ...filters.flatMap((filter) => [", ", ...pairParts(filter)]).slice(1));
 search.addEventListener("input", show);
 order.addEventListener("change", show);
 times.addEventListener("change", show);

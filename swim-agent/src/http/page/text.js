@@ -37,12 +37,12 @@ function shellWord(text) {
   return /^[\w.:/-]+$/.test(text) ? text : `'${text.replace(/['\\]/g, "'\\$&'")}'`;
 }
 
-/** The command that explains a member's failure when it runs on the agent's host. */
+/** The command that explains a member's failure when it runs on the agent's host, as parts for `setText`. */
 function whyCommand(name, rpcAddress) {
   const command = rpcAddress && rpcAddress !== DEFAULT_RPC ? `swim why -rpc-addr=${shellWord(rpcAddress)}` : "swim why";
   // Such a name cannot be pasted safely, or is not UTF-8. Without a name, the command lists the latest failures.
-  if (printable(name) !== name || name.includes("\ufffd")) return command;
-  return `${command} ${name.startsWith("-") ? "-- " : ""}${shellWord(name)}`;
+  if (printable(name) !== name || name.includes("\ufffd")) return [command];
+  return [command, name.startsWith("-") ? " -- " : " ", isolated(shellWord(name))];
 }
 
 function make(tag, className = "", ...children) {
@@ -50,6 +50,16 @@ function make(tag, className = "", ...children) {
   if (className) element.className = className;
   element.append(...children);
   return element;
+}
+
+/** A user's text in its own writing direction. Otherwise, a Hebrew word looks the same before and after a number. */
+function isolated(text) {
+  return make("bdi", "", printable(text));
+}
+
+/** A tag or a filter such as `tag=role=web`, as parts for `setText`. */
+function pairParts(pair) {
+  return pair.join("=").split("=").flatMap((part) => ["=", isolated(part)]).slice(1);
 }
 
 /** An element for a command. It selects its text when it gets the focus, so that the keyboard can copy the command. */
@@ -60,9 +70,13 @@ function makeCommand() {
   return element;
 }
 
-/** Changes a text only if it differs. Otherwise, each update would undo the reader's selection of the text. */
-function setText(element, text) {
-  if (element.textContent !== text) element.textContent = text;
+/**
+ * Sets a text that consists of strings and `isolated` parts, but only if it differs. Otherwise, each update would undo
+ * the reader's selection of the text.
+ */
+function setText(element, ...parts) {
+  const text = parts.map((part) => part.textContent ?? part).join("");
+  if (element.textContent !== text) element.replaceChildren(...(text ? parts : []));
 }
 
 /** Gives an element one child for each item. Children are reused, which also keeps the reader's selection. */

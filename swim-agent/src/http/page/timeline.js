@@ -50,21 +50,22 @@ function describeBar({ kind, begin, end, isOpen }, now) {
 function makeLane() {
   const track = make("div", "track");
   track.role = "img";
-  return make("div", "lane", make("span", "name", make("bdi")), track, makeCommand(), make("ol", "times"));
+  return make("div", "lane", make("span", "name"), track, makeCommand(), make("ol", "times"));
 }
 
 function fillLane(lane, changes, { period, known, now, rpcAddress, showsTimes }) {
   const [label, track, command, times] = lane.children;
   const { name } = changes[0];
   const bars = barsOf(changes, known);
-  setText(label.firstChild, printable(name));
-  setText(command, bars.some((bar) => bar.kind === "failed") ? whyCommand(name, rpcAddress) : "");
+  setText(label, isolated(name));
+  setText(command, ...(bars.some((bar) => bar.kind === "failed") ? whyCommand(name, rpcAddress) : []));
   track.ariaLabel = describeBar(bars.at(-1), now);
   const fillBar = (element, bar) => {
     element.className = bar.kind;
     element.style.right = `${(100 * bar.end) / period}%`;
     element.style.width = `${(100 * (Math.min(bar.begin, period) - bar.end)) / period}%`;
-    element.title = `${printable(name)}: ${describeBar(bar, now)}`;
+    // A tooltip cannot contain elements, so these two characters isolate the name.
+    element.title = `\u2068${printable(name)}\u2069: ${describeBar(bar, now)}`;
   };
   setChildren(track, bars, () => make("i"), fillBar);
   const listed = showsTimes ? bars.filter((bar) => !bar.isOpen) : [];
