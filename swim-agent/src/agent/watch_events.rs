@@ -50,10 +50,7 @@ pub(super) async fn run(events: Events, agent: Arc<Agent>) {
 fn note(agent: &Agent, event: &AgentEvent) -> Vec<Name> {
     let line = || format!("Received event: {}", event.describe());
     match event {
-        AgentEvent::Members { .. } | AgentEvent::Restart(_) => {
-            info!(target: "agent", "{}", line());
-            agent.timeline.note(Instant::now(), event);
-        }
+        AgentEvent::Members { .. } | AgentEvent::Restart(_) => info!(target: "agent", "{}", line()),
         AgentEvent::User { name, .. } => {
             RECEIVED.say(line);
             agent.metrics.user_event(name);
@@ -68,6 +65,7 @@ fn note(agent: &Agent, event: &AgentEvent) -> Vec<Name> {
 
     let AgentEvent::Members { kind, members } = event else { return Vec::new() };
     loopback::warn_of_other_hosts(&agent.cluster, members.iter().map(|member| member.address));
+    agent.note_absentees(members);
     agent.readiness.note_members(*kind, agent.cluster.standing().others);
     // A member that joins may have been forgotten just before. And it may have changed our wire format.
     if !matches!(kind, MemberEvent::Reap | MemberEvent::Join) {
@@ -107,7 +105,7 @@ fn note_other(agent: &Agent, told: &mut Told, event: Event) {
 fn catch_up(agent: &Agent, told: &mut Told, count: u64) -> Vec<Name> {
     log_event(&agent.cluster, &Event::Missed { count });
     let members = agent.cluster.members();
-    agent.timeline.catch_up(Instant::now(), &members);
+    agent.note_absentees(&members);
     for owner in &members {
         owner.values.iter().for_each(|(key, _)| told.note(&owner.name, key, true));
     }

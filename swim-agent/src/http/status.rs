@@ -1,6 +1,7 @@
 //! `GET /status`: what the page shows besides the list of members. Times are ages in milliseconds, so that the clocks of
 //! the agent and the browser need not agree.
 
+use core::iter::once;
 use core::time::Duration;
 use std::borrow::Cow;
 use std::time::Instant;
@@ -87,6 +88,7 @@ struct Timeline<'a> {
     span_ms: u64,
     changes: Vec<Change<'a>>,
     pauses: Vec<Pause>,
+    /// Each member's status, followed by the latest start of each condition that it has had.
     members: Vec<Spell<'a>>,
 }
 
@@ -129,11 +131,15 @@ impl<'a> Timeline<'a> {
 
         let pauses = past.pauses.iter().map(|it| Pause { age_ms: millis(now - it.end), length_ms: millis(it.length) });
 
-        let members = past.members.iter().map(|(name, spell)| Spell {
-            name: String::from_utf8_lossy(name.as_bytes()),
-            status: spell.status.as_str(),
-            age_ms: millis(now - spell.since),
-            exact: spell.is_exact,
+        let members = past.members.iter().flat_map(|(name, spell)| {
+            let entry = move |status, since: Instant, exact| Spell {
+                name: String::from_utf8_lossy(name.as_bytes()),
+                status,
+                age_ms: millis(now - since),
+                exact,
+            };
+            let conditions = spell.conditions.iter().map(move |(it, since)| entry(it.as_str(), *since, true));
+            once(entry(spell.status.as_str(), spell.since, spell.is_exact)).chain(conditions)
         });
         Self {
             uptime_ms: millis(now - past.started),

@@ -14,6 +14,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import time
 import unittest
 from pathlib import Path
 from typing import Any
@@ -190,6 +191,41 @@ class WebUi(BrowserTest):
         page.get_by_label("Search").fill("failed")
         expect(lane(page, "a")).to_have_count(0)
         expect(page.locator("#changed")).to_contain_text("This agent was paused")
+
+    def test_a_failure_that_is_over_within_a_moment_has_a_mark(self) -> None:
+        a = self.start("a", "-log-level=warn")
+        b = self.start("b\tb", "-zone=east", join=a)
+        self.start("c", join=a)
+        page = self.open(a, 3)
+        b.process.signal(signal.SIGSTOP)
+        # Ask without a pause, so that the member returns before the agent's events report the failure.
+        deadline = time.monotonic() + PATIENCE
+        while not read(a, "members?status=failed")["members"]:
+            self.assertLess(time.monotonic(), deadline)
+        b.process.signal(signal.SIGCONT)
+        expect(lane(page, r"b\u{9}b").locator(".failed")).to_be_visible()
+        expect(page.locator("#lanes h3").last).to_have_text("east")
+        expect(page.locator("#counts")).to_have_text("3 alive")
+        page.get_by_label("Show times").check()
+        photograph(page, "moment")
+
+    def test_a_member_that_failed_while_the_agent_was_down_has_a_lane(self) -> None:
+        a = self.start("a", "-snapshot=snapshot")
+        _, c = (self.start(name, join=a) for name in "bc")
+        page = self.open(a, 3)
+        a.stop()
+        c.kill()
+        a.start(SWIM)
+        expect(lane(page, "c").locator(".failed")).to_be_visible()
+        expect(page.locator("[data-status=failed] .since")).to_have_text(re.compile(r"\d+ s$"))
+
+    def test_a_leaving_member_has_a_time(self) -> None:
+        a = self.start("a", "-stall-tolerance=60s")
+        b = self.start("b", "-stall-tolerance=60s", join=a)
+        page = self.open(a, 2)
+        b.process.signal(signal.SIGSTOP)
+        a.ask("force-leave", "b")
+        expect(page.locator("[data-status=leaving] .since")).to_have_text(re.compile(r"^≥ [1-9]\d* s$"))
 
     def test_the_title_and_the_icon_show_that_there_is_no_answer(self) -> None:
         a = self.start("a")

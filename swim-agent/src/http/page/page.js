@@ -53,10 +53,12 @@ function roundTrip(member) {
   return `${member.rtt_ms.toFixed(member.rtt_ms < 10 ? 2 : 0)} ms`;
 }
 
-/** For how long a member has had its status. Empty for one that the timeline lacks, such as "silent". */
+/** For how long a member has had its status. Empty if the agent does not know. */
 function fillSince(cell, member) {
-  const spell = list.spells.get(member.name);
-  const isKnown = spell?.status === member.shown;
+  const spell = list.leavingSince.has(member.name)
+    ? { age_ms: listed - list.leavingSince.get(member.name), exact: false }
+    : list.spells.get(member.name)?.find(({ status }) => status === member.shown);
+  const isKnown = spell !== undefined;
   cell.title = isKnown ? `since ${calendar.format(list.now - spell.age_ms)}${spell.exact ? "" : " or earlier"}` : "";
   const age = isKnown ? `${spell.exact ? "" : "≥ "}${duration(spell.age_ms)}` : "";
   setText(cell, times.checked && isKnown ? `${age}, ${cell.title}` : age);
@@ -266,7 +268,7 @@ async function read() {
       get("status").catch(() => null),
     ]);
     members.forEach((member) => (member.shown = statusOf(member)));
-    const spells = new Map(status?.timeline.members.map((spell) => [spell.name, spell]));
+    const spells = groupBy(status?.timeline.members ?? [], (spell) => spell.name);
     const uptime = status?.timeline.uptime_ms ?? 0;
     const started = startOf(uptime);
     listed = Date.now();
@@ -276,7 +278,10 @@ async function read() {
     // Long lists are work for the agent, so ask for them less often.
     if (!isOld) pause = Math.min(Math.max(PAUSE, 5 * took), PAUSE_MAX);
     const expires = isOld ? 0 : listed + pause + OLD_AFTER;
-    list = { agent, members, status, spells, started, now: started + uptime, expires };
+    // The agent does not record when a member begins to leave, so count from the first list that shows it.
+    const leaving = members.filter(({ shown }) => shown === "leaving");
+    const leavingSince = new Map(leaving.map(({ name }) => [name, list?.leavingSince.get(name) ?? listed]));
+    list = { agent, members, status, spells, leavingSince, started, now: started + uptime, expires };
     failure = "";
     showCounts();
     showElections();

@@ -44,7 +44,7 @@ function barsOf(lane, known) {
 function describeBar({ kind, begin, end, isOpen }, now) {
   if (isOpen) return `${kind.replace("-", " ")} until ${clock.format(now - end)}`;
   const text = `${kind.replace("-", " ")} at ${clock.format(now - begin)}`;
-  return kind === "restarted" ? text : `${text}, for ${duration(begin - end)}`;
+  return kind === "restarted" ? text : `${text}, for ${begin - end < 1000 ? "less than 1 s" : duration(begin - end)}`;
 }
 
 function makeLane() {
