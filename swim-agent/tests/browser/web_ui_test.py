@@ -219,6 +219,22 @@ class WebUi(BrowserTest):
         expect(lane(page, "c").locator(".failed")).to_be_visible()
         expect(page.locator("[data-status=failed] .since")).to_have_text(re.compile(r"\d+ s$"))
 
+    def test_a_silent_member_has_a_time_and_the_filter_finds_it(self) -> None:
+        a = self.start("a", "-stall-tolerance=60s")
+        b = self.start("b", "-stall-tolerance=60s", join=a)
+        page = self.open(a, 2)
+        b.process.signal(signal.SIGSTOP)
+        expect(page.locator("td.status").first).to_have_text("silent")
+        with self.subTest("time"):
+            expect(page.locator("[data-status=silent] .since")).to_have_text(re.compile(r"^[1-9]\d* s$"))
+            silent, alive = (int(text.split()[0]) for text in page.locator("td.since").all_text_contents())
+            self.assertLess(silent, alive - 10)
+        photograph(page, "silent")
+        for status, found in ("silent", ["b"]), ("alive", ["b", "a"]), ("degraded", []):
+            page.goto(f"http://{a.bind}:7980/?status={status}")
+            expect(page.locator("#source")).to_contain_text("As seen by")
+            self.assertEqual(page.locator("td.name").all_text_contents(), found, status)
+
     def test_a_leaving_member_has_a_time(self) -> None:
         a = self.start("a", "-stall-tolerance=60s")
         b = self.start("b", "-stall-tolerance=60s", join=a)
