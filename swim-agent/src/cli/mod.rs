@@ -175,13 +175,8 @@ fn dispatch(program: &str, arguments: &[String]) -> ExitCode {
             }
             ExitCode::from(127)
         }
-        Call::FlagsFirst { command } => {
-            complain(&format!(
-                "{FLAGS_FIRST}
-
-{}",
-                help(program, command)
-            ));
+        Call::Misplaced { command, error } => {
+            complain(&format!("{error}\n\n{}", help(program, command)));
             ExitCode::FAILURE
         }
         Call::Run { command, arguments } => run(program, command, arguments),
@@ -221,11 +216,11 @@ fn run(program: &str, command: &Command, arguments: &[String]) -> ExitCode {
 /// Refuses arguments that the command would ignore or misread. As in Serf, flags end at the first other argument, so a
 /// flag after a name would become a payload or an address.
 fn check_arguments(command: &Command, parsed: &Parsed) -> Result<(), Failure> {
-    let is_tolerant = Conventions::current().tolerates_stray_words && TOLERANT.contains(&command.name);
+    let is_tolerant = Conventions::current().tolerates_stray_words && is_harmless(command, parsed);
     let text = match (command.arguments, parsed.late_flag(command.flags)) {
         // Do not quote the argument, because it may be a key.
         (Arguments::None, _) if !parsed.rest.is_empty() && !is_tolerant => return Err(Failure::Usage(NO_ARGUMENTS)),
-        (Arguments::None, _) if !parsed.rest.is_empty() => NO_ARGUMENTS.to_owned(),
+        (Arguments::None, _) if !parsed.rest.is_empty() => format!("{NO_ARGUMENTS} {IGNORED}"),
         (Arguments::Words, Some(flag)) => {
             format!(
                 "The flag -{flag} must come before the arguments. If it is meant as text, put -- before the arguments."
@@ -245,16 +240,22 @@ fn refuse_or_warn(text: String, is_tolerant: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Serf's commands in which a stray word cannot change which members get a message or are removed.
-const TOLERANT: &[&str] =
-    &["info", "join", "keygen", "keys", "members", "monitor", "reachability", "rtt", "tags", "version"];
+/// Whether this is one of Serf's commands, and its stray words cannot change which members it affects.
+fn is_harmless(command: &Command, parsed: &Parsed) -> bool {
+    match command.name {
+        "info" | "keygen" | "members" | "monitor" | "reachability" | "rtt" | "version" => true,
+        // These would change the default agent, and `join` would write the token to its log.
+        "join" | "keys" | "tags" => parsed.late_flag(&[connection::RPC_ADDR, connection::RPC_AUTH]).is_none(),
+        _ => false,
+    }
+}
 
 /// The action that the arguments select.
 enum Call<'a> {
     Version,
     Help { command: Option<&'static Command> },
     Run { command: &'static Command, arguments: &'a [String] },
-    FlagsFirst { command: &'static Command },
+    Misplaced { command: &'static Command, error: &'static str },
     Unknown { name: Option<&'a str> },
 }
 
@@ -287,8 +288,12 @@ impl<'a> Call<'a> {
         match (at, command) {
             (None, _) if help => Self::Help { command: None },
             (None, _) if arguments.iter().any(|argument| argument == "-version") => Self::Version,
+            // The flags have parsed, so the help flag is among the arguments. It may be a payload that was not sent.
+            (Some(0), Some(command)) if help && Parsed::new(command.flags, &arguments[1..]).is_ok() => {
+                Self::Misplaced { command, error: LATE_HELP }
+            }
             (Some(_), Some(command)) if help => Self::Help { command: Some(command) },
-            (Some(at), Some(command)) if at > 0 => Self::FlagsFirst { command },
+            (Some(at), Some(command)) if at > 0 => Self::Misplaced { command, error: FLAGS_FIRST },
             (Some(at), Some(command)) => Self::Run { command, arguments: &arguments[at + 1..] },
             (_, None) | (None, _) => Self::Unknown { name: first_word(arguments) },
         }
@@ -350,6 +355,8 @@ const LISTED_MAX: usize = 20;
 
 const NO_ARGUMENTS: &str =
     "This command takes no arguments. Repeat a flag for each of its values, and write booleans as -flag=false.";
+const IGNORED: &str = "The first argument and everything after it are ignored, including flags.";
+const LATE_HELP: &str = "Nothing was done. If the help flag is meant as text, put -- before the arguments.";
 
 const FLAGS_FIRST: &str = "Invalid flags before the subcommand. If these flags are for
 the subcommand, please put them after the subcommand.";

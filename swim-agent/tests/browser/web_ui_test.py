@@ -270,6 +270,16 @@ class WebUi(BrowserTest):
         self.assertEqual(at_next_request, [True, "1 alive · Members"])
         expect(page.locator("table")).to_have_css("opacity", "1")
 
+    def test_slow_answers_are_not_dimmed_for_good(self) -> None:
+        page = self.open(self.start("a"), 1)
+        page.evaluate("""() => {
+            const original = fetch;
+            const slowly = () => new Promise((resolve) => setTimeout(resolve, 5500));
+            window.fetch = (...request) => slowly().then(() => original(...request));
+        }""")
+        expect(page.locator("table")).not_to_have_css("opacity", "1")
+        expect(page.locator("table")).to_have_css("opacity", "1")
+
     def test_the_list_of_a_resumed_agent_is_dimmed_until_it_is_current(self) -> None:
         a = self.start("a")
         b, c = (self.start(name, join=a) for name in "bc")

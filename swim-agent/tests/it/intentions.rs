@@ -30,7 +30,13 @@ fn under_the_name_serf_most_stray_words_are_only_a_warning() {
         let said = agent.serf(name, arguments);
         assert!(said.code == Some(0) && said.stderr.starts_with("Warning: This command takes no"), "{name}: {said:?}");
     }
-    assert!(agent.serf("members", &["list"]).stdout.contains("a=1"));
+    let said = agent.serf("members", &["list", "-status=failed"]);
+    assert!(said.stdout.contains("a=1") && said.stderr.contains("ignored, including flags"), "{said:?}");
+    for (name, flag) in [("tags", "-rpc-addr=127.0.0.1:1"), ("keys", "-rpc-addr=127.0.0.1:1"), ("join", "-rpc-auth=x")]
+    {
+        let said = agent.serf(name, &["127.0.0.1:1", flag]);
+        assert!(said.code == Some(1) && said.stdout.contains("arguments") && said.stderr.is_empty(), "{said:?}");
+    }
     for (name, arguments) in [("query", ["ping", "-node=b"]), ("force-leave", ["b", "-prune"])] {
         assert!(agent.serf(name, &arguments).stdout.contains("must come before the arguments"), "{name}");
     }
@@ -45,6 +51,7 @@ fn a_status_that_does_not_exist_is_named() {
         assert!(own.code == Some(1) && own.stdout.contains(words), "{own:?}");
         assert!(serf.code == Some(0) && serf.stderr.contains(words), "{serf:?}");
     }
+    assert!(agent.swim("watch", &["-status=dead"]).stdout.contains(words));
     for filter in ["-status=alive|failed", "-status=a.*"] {
         assert!(agent.swim("members", &[filter]).stdout.ends_with("alive\n"), "{filter}");
     }
@@ -54,6 +61,15 @@ fn a_status_that_does_not_exist_is_named() {
 fn a_duration_without_a_unit_names_its_flag() {
     let said = swim(&["agent", "-stall-tolerance=5"]);
     assert!(said.stdout.contains("-stall-tolerance needs a number with a unit, such as 500ms"), "{said:?}");
+    let said = swim(&["query", "-timeout=5", "ping"]);
+    assert!(said.stderr.contains("-timeout: parse error. Write a number with a unit"), "{said:?}");
+}
+
+#[test]
+fn a_help_flag_after_an_argument_is_no_success() {
+    let said = swim(&["event", "deploy", "-h"]);
+    assert!(said.code == Some(1) && said.stderr.starts_with("Nothing was done"), "{said:?}");
+    assert_eq!(swim(&["event", "-coalesce", "-h"]).code, Some(0));
 }
 
 #[test]

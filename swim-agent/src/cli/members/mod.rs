@@ -107,7 +107,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
 }
 
 /// A plain word that is no status can never match, so an empty list would mislead.
-fn check_status(filter: &str) -> Result<(), Failure> {
+pub(super) fn check_status(filter: &str) -> Result<(), Failure> {
     let is_word = |text: &str| !text.is_empty() && text.chars().all(|it| it.is_ascii_alphabetic());
     let is_unknown = |word: &&str| !["alive", "leaving", "left", "failed"].contains(word);
     let Some(word) = filter.split('|').find(is_unknown).filter(|_| filter.split('|').all(is_word)) else {

@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use self::lists::{Format, News};
 use crate::cli::connection::{RPC_ADDR, RPC_AUTH, address, token};
 use crate::cli::format::{FORMAT, wants_json};
+use crate::cli::members::check_status;
 use crate::cli::{Arguments, Command, Failure, say};
 use crate::config::flags::{Flag, Kind, Parsed};
 use crate::config::parse_tag;
@@ -79,6 +80,7 @@ fn run(parsed: &Parsed) -> Result<ExitCode, Failure> {
         return Err(Failure::Usage("-value needs -format=json."));
     }
 
+    check_status(parsed.text("status").unwrap_or_default())?;
     let wanted = WatchMembers { tags, status: text("status"), name: text("name"), value, alone: parsed.is_on("alone") };
     let failed = |error| Failure::Message(format!("Error watching members: {}", io_text(&error)));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;

@@ -273,15 +273,16 @@ async function read() {
     const started = startOf(uptime);
     listed = Date.now();
     const took = listed - start;
-    // A late answer may have waited for a suspended tab.
-    const isOld = took > OLD_AFTER || status?.catching_up;
+    // One late answer may have waited for a suspended tab. Two in a row mean that the agent is slow to reach.
+    const isLate = took > OLD_AFTER;
+    const isOld = (isLate && !list?.isLate) || status?.catching_up;
     // Long lists are work for the agent, so ask for them less often.
     if (!isOld) pause = Math.min(Math.max(PAUSE, 5 * took), PAUSE_MAX);
     const expires = isOld ? 0 : listed + pause + OLD_AFTER;
     // The agent does not record when a member begins to leave, so count from the first list that shows it.
     const leaving = members.filter(({ shown }) => shown === "leaving");
     const leavingSince = new Map(leaving.map(({ name }) => [name, list?.leavingSince.get(name) ?? listed]));
-    list = { agent, members, status, spells, leavingSince, started, now: started + uptime, expires };
+    list = { agent, members, status, spells, leavingSince, started, now: started + uptime, expires, isLate };
     failure = "";
     showCounts();
     showElections();
