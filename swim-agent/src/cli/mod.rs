@@ -371,7 +371,7 @@ mod tests {
             Call::Version => "version".into(),
             Call::Help { command } => format!("help {}", command.map_or("", |command| command.name)),
             Call::Run { command, arguments } => format!("run {} {}", command.name, arguments.join(" ")),
-            Call::FlagsFirst { command } => format!("flags first {}", command.name),
+            Call::Misplaced { command, .. } => format!("misplaced {}", command.name),
             Call::Unknown { .. } => "unknown".into(),
         }
     }
@@ -379,7 +379,7 @@ mod tests {
     #[test]
     fn what_arguments_ask_for() {
         #[rustfmt::skip]
-        let table: [(&[&str], &str); 21] = [
+        let table: [(&[&str], &str); 22] = [
             (&[],                               "unknown"),
             (&["bogus"],                        "unknown"),
             (&["help"],                         "help "),
@@ -399,7 +399,8 @@ mod tests {
             (&["watch", "--", "grep", "-v"],    "run watch -- grep -v"),
             (&["members", "-version"],          "run members -version"),
             (&["-version"],                     "version"),
-            (&["-rpc-addr=x", "members"],       "flags first members"),
+            (&["-rpc-addr=x", "members"],       "misplaced members"),
+            (&["event", "run", "-h"],           "misplaced event"),
             (&["join", "-replay", "a", "b"],    "run join -replay a b"),
         ];
         for (arguments, expected) in table {

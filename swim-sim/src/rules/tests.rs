@@ -360,17 +360,19 @@ fn a_report_to_a_bare_node_excuses_no_later_event() {
 
 #[test]
 fn true_histories_pass() {
-    let failed = || Told(0, News::Failed(member(2, Failed)));
+    fn failed() -> Entry {
+        Told(0, News::Failed(member(2, Failed)))
+    }
     #[rustfmt::skip]
-    let table: [(&str, &dyn Fn(&mut Run) -> &mut Run); 5] = [
-        ("isolated behind a firewall", &|run| run.everywhere(Cause::Detour).add(50.0, Told(1, News::Isolated))),
-        ("heavy loss",                 &|run| run.everywhere(Cause::Loss(26)).add(50.0, failed())),
-        ("loss and a cut",             &|run| run.add(207.0, Entry::Fault(Fault::everywhere(Cause::Loss(5), secs(1))))
-                                                 .add(208.0, Told(0, News::Failed(member(1, Failed))))
-                                                 .add(209.0, Told(0, News::Join(member(1, Alive))))),
-        ("a flap between two samples", &|run| run.add(232.0, failed()).add(232.1, Told(0, News::Join(member(2, Alive))))),
-        ("a verdict in isolation",     &|run| run.without(&[2], 231.0..=231.0).add(305.0, Told(2, News::Join(member(1, Alive))))
-                                                 .add(305.1, Told(2, News::Failed(member(1, Failed))))),
+    let table: [(&str, Doctor); 5] = [
+        ("isolated behind a firewall", |run| run.everywhere(Cause::Detour).add(50.0, Told(1, News::Isolated))),
+        ("heavy loss",                 |run| run.everywhere(Cause::Loss(26)).add(50.0, failed())),
+        ("loss and a cut",             |run| run.add(207.0, Entry::Fault(Fault::everywhere(Cause::Loss(5), secs(1))))
+                                                .add(208.0, Told(0, News::Failed(member(1, Failed))))
+                                                .add(209.0, Told(0, News::Join(member(1, Alive))))),
+        ("a flap between two samples", |run| run.add(232.0, failed()).add(232.1, Told(0, News::Join(member(2, Alive))))),
+        ("a verdict in isolation",     |run| run.without(&[2], 231.0..=231.0).add(305.0, Told(2, News::Join(member(1, Alive))))
+                                                .add(305.1, Told(2, News::Failed(member(1, Failed))))),
     ];
     for (case, change) in table {
         let mut run = Run::faultless(Stream);
