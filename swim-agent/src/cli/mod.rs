@@ -244,8 +244,10 @@ fn refuse_or_warn(text: String, is_tolerant: bool) -> Result<(), Failure> {
 fn is_harmless(command: &Command, parsed: &Parsed) -> bool {
     match command.name {
         "info" | "keygen" | "members" | "monitor" | "reachability" | "rtt" | "version" => true,
-        // These would change the default agent, and `join` would write the token to its log.
-        "join" | "keys" | "tags" => parsed.late_flag(&[connection::RPC_ADDR, connection::RPC_AUTH]).is_none(),
+        // The agent would log the token as an address.
+        "join" => parsed.late_flag(&[connection::RPC_AUTH]).is_none(),
+        // These would change the default agent instead.
+        "keys" | "tags" => parsed.late_flag(&[connection::RPC_ADDR, connection::RPC_AUTH]).is_none(),
         _ => false,
     }
 }

@@ -37,6 +37,9 @@ fn under_the_name_serf_most_stray_words_are_only_a_warning() {
         let said = agent.serf(name, &["127.0.0.1:1", flag]);
         assert!(said.code == Some(1) && said.stdout.contains("arguments") && said.stderr.is_empty(), "{said:?}");
     }
+    let seed = Agent::start("b", &[]);
+    let said = agent.serf("join", &[&seed.bind.to_string(), "-rpc-addr=127.0.0.1:1"]);
+    assert!(said.code == Some(0) && said.stderr.contains("must come before the arguments"), "{said:?}");
     for (name, arguments) in [("query", ["ping", "-node=b"]), ("force-leave", ["b", "-prune"])] {
         assert!(agent.serf(name, &arguments).stdout.contains("must come before the arguments"), "{name}");
     }
