@@ -221,6 +221,9 @@ fn check_arguments(command: &Command, parsed: &Parsed) -> Result<(), Failure> {
         // Do not quote the argument, because it may be a key.
         (Arguments::None, _) if !parsed.rest.is_empty() && !is_tolerant => return Err(Failure::Usage(NO_ARGUMENTS)),
         (Arguments::None, _) if !parsed.rest.is_empty() => format!("{NO_ARGUMENTS} {IGNORED}"),
+        (Arguments::Words, Some(flag)) if is_tolerant => {
+            format!("The flag -{flag} has no effect, because it must come before the arguments.")
+        }
         (Arguments::Words, Some(flag)) => {
             format!(
                 "The flag -{flag} must come before the arguments. If it is meant as text, put -- before the arguments."
@@ -240,11 +243,11 @@ fn refuse_or_warn(text: String, is_tolerant: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Whether this is one of Serf's commands, and its stray words cannot change which members it affects.
+/// Whether this is one of Serf's commands, and may ignore its stray words as Serf does.
 fn is_harmless(command: &Command, parsed: &Parsed) -> bool {
     match command.name {
         "info" | "keygen" | "members" | "monitor" | "reachability" | "rtt" | "version" => true,
-        // The agent would log the token as an address.
+        // Public scripts write `-rpc-addr` after the seed. A late token, however, would be logged as an address.
         "join" => parsed.late_flag(&[connection::RPC_AUTH]).is_none(),
         // These would change the default agent instead.
         "keys" | "tags" => parsed.late_flag(&[connection::RPC_ADDR, connection::RPC_AUTH]).is_none(),

@@ -40,7 +40,7 @@ fn a_slow_member_holds_nobody_up_and_catches_up_later() {
                 }
                 members.sim.sleep(ms(9)).await;
             }
-            // The link needs 11 s for the events. Guarantee 10 allows three times that, plus 20 s.
+            // The link needs 11 s for the events. The rule `jam-ends` allows three times that, plus 20 s.
             members.sim.sleep(secs(45)).await;
             assert_eq!(members.count("slow", is_user), 440, "{transport:?}");
             assert_eq!(members.at("slow").member(b"a").unwrap().value("load"), members.at("a").local().value("load"));
