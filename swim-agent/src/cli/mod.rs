@@ -222,7 +222,7 @@ fn check_arguments(command: &Command, parsed: &Parsed) -> Result<(), Failure> {
         (Arguments::None, _) if !parsed.rest.is_empty() && !is_tolerant => return Err(Failure::Usage(NO_ARGUMENTS)),
         (Arguments::None, _) if !parsed.rest.is_empty() => format!("{NO_ARGUMENTS} {IGNORED}"),
         (Arguments::Words, Some(flag)) if is_tolerant => {
-            format!("The flag -{flag} has no effect, because it must come before the arguments.")
+            format!("The flag -{flag} is taken as an argument, because flags must come before the arguments.")
         }
         (Arguments::Words, Some(flag)) => {
             format!(

@@ -39,7 +39,7 @@ fn under_the_name_serf_most_stray_words_are_only_a_warning() {
     }
     let seed = Agent::start("b", &[]);
     let said = agent.serf("join", &[&seed.bind.to_string(), "-rpc-addr=127.0.0.1:1"]);
-    assert!(said.code == Some(0) && said.stderr.contains("-rpc-addr has no effect"), "{said:?}");
+    assert!(said.code == Some(0) && said.stderr.contains("-rpc-addr is taken as an argument"), "{said:?}");
     for (name, arguments) in [("query", ["ping", "-node=b"]), ("force-leave", ["b", "-prune"])] {
         assert!(agent.serf(name, &arguments).stdout.contains("must come before the arguments"), "{name}");
     }
