@@ -90,6 +90,7 @@ pub struct Config {
     pub event_bytes_max: usize,
     /// Maximum time that member events are delayed for coalescing. If several delayed events concern the same member,
     /// only the last is reported. If `coalesce_period` or `quiescent_period` is zero, events are reported immediately.
+    /// If the process is paused while a failure is delayed, the period begins again when it wakes, but only once.
     pub coalesce_period: Duration,
     /// If no new member event arrives for this long, the delayed member events are reported without waiting for the end
     /// of `coalesce_period`.
