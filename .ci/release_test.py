@@ -31,6 +31,10 @@ class Manifests(unittest.TestCase):
                     self.assertTrue(dependency["workspace"])
                     self.assertEqual(WORKSPACE["dependencies"][name]["version"], f"={VERSION}")
 
+    def test_no_published_crate_needs_the_laboratory(self):
+        for folder in FOLDERS:
+            self.assertNotIn("swim-lab", (ROOT / folder / "Cargo.toml").read_text())
+
 
 class Release(unittest.TestCase):
     """Runs .ci/release in a repository with today's manifests and pages, and with cargo_stand_in.py as cargo."""

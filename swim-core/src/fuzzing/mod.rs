@@ -8,7 +8,7 @@
 //! `bytes.rs`, `wrapping.rs` and `restate.rs` are shared by several targets.
 //!
 //! Each body checks specific properties, not just that nothing panics. Its input is a byte string that can be written
-//! by hand, in the format that the body's documentation describes. Targets that run several nodes are in `swim-sim`,
+//! by hand, in the format that the body's documentation describes. Targets that run several nodes are in `swim-lab`,
 //! those for the agent's files in `swim-agent`.
 
 mod bytes;

@@ -12,7 +12,7 @@ use swim_driver::{Cluster, Event, Events, Key, Options, Runtime as _, TraceOptio
 use swim_sim::{Recording, Simulated, block_on, ms, run, secs};
 use tempfile::TempDir;
 
-use crate::services::Members;
+use crate::started::Members;
 
 type Seen<T> = Vec<(Duration, T)>;
 type Observed = ((Seen<String>, Seen<String>), Seen<Event>);

@@ -1,6 +1,6 @@
 //! Two members compare what they know, to find and repair differences (`docs/protocol/repair.md`). These tests are
 //! about the limits for such comparisons, and about unusual messages. Whether a comparison repairs the differences is
-//! tested in `swim-sim`.
+//! tested in `swim-lab`.
 
 use core::assert_matches;
 
