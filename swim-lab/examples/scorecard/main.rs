@@ -4,7 +4,7 @@
 //!
 //! Read `deployments.rs` and `scenes.rs` first: they say what is played. `stage.rs` runs the machines on the network of
 //! `topology.rs`. It and `programs.rs` write a history, which `book.rs` turns into the measurements of `row.rs`.
-//! `table.rs` prints and compares those. `bench/scorecard` writes such a history with real agents.
+//! `table.rs` prints and compares those.
 
 mod book;
 mod deployments;
@@ -23,7 +23,6 @@ use std::{fs, thread};
 use clap::builder::{PossibleValuesParser, RangedU64ValueParser};
 use clap::{Parser, value_parser};
 
-use crate::book::Book;
 use crate::deployments::{DEPLOYMENTS, Deployment};
 use crate::scenes::Scene;
 use crate::table::Table;
@@ -70,19 +69,12 @@ struct Args {
     /// Show each delivery that takes longer than this
     #[arg(long, value_name = "MS")]
     slower: Option<u64>,
-    /// Play nothing, but measure this history of real agents, whose rounds are the --scenes
-    #[arg(long, value_name = "FILE", requires = "scenes", conflicts_with_all = ["deployments", "quick", "against"])]
-    history: Option<PathBuf>,
 }
 
 fn main() -> ExitCode {
     let args = Args::parse();
     let out = &mut io::stdout();
-    let outcome = match &args.history {
-        Some(path) => args.measure(path, out).map_err(|error| in_file(path, &error)),
-        None if args.against.is_empty() => args.print(out),
-        None => args.compare(out),
-    };
+    let outcome = if args.against.is_empty() { args.print(out) } else { args.compare(out) };
     outcome.unwrap_or_else(|error| {
         eprintln!("scorecard: {error}");
         ExitCode::from(2)
@@ -96,27 +88,6 @@ impl Args {
             writeln!(out, "# {}", deployment.limits())?;
             write!(out, "{}", Table::worst(&self.play_all(deployment, self.seeds_or(&[1, 2, 3]))))?;
         }
-        Ok(ExitCode::SUCCESS)
-    }
-
-    fn measure(&self, path: &Path, out: &mut impl Write) -> io::Result<ExitCode> {
-        let mut book = Book::new(self.slower.map(swim_sim::ms));
-        // The first line is the head.
-        for line in fs::read_to_string(path)?.lines().skip(1) {
-            let (at, entry) = serde_json::from_str(line)?;
-            book.note(at, entry);
-        }
-        let rows = book.close();
-        if rows.len() != self.scenes.len() {
-            return Err(io::Error::other(format!("it has {} scenes", rows.len())));
-        }
-        let mut table = Table::default();
-        for (scene, row) in self.scenes.iter().zip(rows) {
-            table.push(format!("{}/{scene:?}", path.file_stem().unwrap_or_default().display()), row);
-        }
-        // The agents start without a value, and nobody samples their counters.
-        table.omit(&["val-1st", "kB/s", "kB/s-max", "pk/s", "pk/s-max"]);
-        write!(out, "{table}")?;
         Ok(ExitCode::SUCCESS)
     }
 
@@ -205,11 +176,7 @@ impl Args {
 
 fn read(path: &Path) -> io::Result<Table> {
     let table = fs::read_to_string(path).and_then(|text| text.parse().map_err(io::Error::other));
-    table.map_err(|error| in_file(path, &error))
-}
-
-fn in_file(path: &Path, error: &io::Error) -> io::Error {
-    io::Error::other(format!("{}: {error}", path.display()))
+    table.map_err(|error| io::Error::other(format!("{}: {error}", path.display())))
 }
 
 const SEEDS_AT_ONCE: usize = 3;

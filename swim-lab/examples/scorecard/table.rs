@@ -16,12 +16,6 @@ impl Table {
         self.lines.push((label, COLUMNS.iter().map(|column| (column.cell)(&mut row)).collect()));
     }
 
-    /// Shows `-` in these columns.
-    pub(crate) fn omit(&mut self, names: &[&str]) {
-        let cells = self.lines.iter_mut().flat_map(|(_, cells)| cells.iter_mut().zip(COLUMNS));
-        cells.filter(|(_, column)| names.contains(&column.name)).for_each(|(cell, _)| *cell = f64::NAN);
-    }
-
     /// The worst of each cell among these tables, which have the same lines.
     pub(crate) fn worst(seeds: &[Self]) -> Self {
         Self::combine(seeds, |_| 1.0)
@@ -110,7 +104,7 @@ fn align(label: &str, cells: impl Iterator<Item = String>) -> String {
 
 fn show(cell: f64) -> String {
     let decimals = usize::from(cell < 10.0 && cell.fract() != 0.0);
-    if cell.is_nan() { "-".into() } else { format!("{cell:.decimals$}") }
+    format!("{cell:.decimals$}")
 }
 
 #[cfg(test)]
