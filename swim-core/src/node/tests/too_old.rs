@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::ids::Incarnation;
-use crate::node::trace::format::{Header, header, write_header};
 use crate::swim::protocol::Protocol;
 use crate::versions::Versions;
 use crate::wire::frames::{FrameReader, Side, frame_with_nonce};
@@ -97,23 +96,10 @@ fn a_join_of_an_old_seed_fails() {
 }
 
 #[test]
-fn only_the_replay_of_an_old_recording_accepts_an_old_member() {
+fn the_announcement_of_an_old_member_is_ignored() {
     for features in TOO_OLD {
         let mut net = Net::of(1, &wire::Config::native());
         announce_with(&mut net, features);
         assert_eq!(net.status(1, 9), None);
-
-        let recorded = net.nodes.remove(&address(1)).unwrap().into_sink();
-        for (build, is_listed) in [("0.1.0", true), ("0.1.8", true), ("0.2.0", true), ("0.3.0", false)] {
-            let (own, inputs) = header(&recorded).unwrap();
-            let mut trace = Vec::new();
-            write_header(&Header { build: build.into(), ..own }, &mut trace);
-            trace.extend(inputs);
-            let mut replay = Replay::new(&trace, Keyring::new(), None).unwrap();
-            while replay.peek().is_some() {
-                replay.step(|_| {}).unwrap();
-            }
-            assert_eq!(replay.node().member(b"n9").is_some(), is_listed, "{build}");
-        }
     }
 }

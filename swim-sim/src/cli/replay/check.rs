@@ -165,7 +165,7 @@ fn next_checkpoint(replay: &mut Replay<'_>) -> Verdict {
 }
 
 const RERUN: &str = "These events come from the replay, and the member may have seen different events. Use \
-    --kind event to show the events in its journal";
+    --kind event to show the events that it recorded";
 const UNCHECKED: &str = "warning: no checkpoint confirms this state, so the member's real state may have differed";
 
 pub(super) fn damage_text(replay: &Replay<'_>, error: &ReplayError) -> Failure {

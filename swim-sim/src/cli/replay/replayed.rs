@@ -92,12 +92,14 @@ impl<'a> Replayed<'a> {
         if decodes && !self.describer.as_ref().is_some_and(|describer| describer.is_current(self.replay.node())) {
             self.describer = Describer::of(self.replay.node());
         }
-        let mut event = None;
+        // Another build may report other events although it sends the same packets, so prefer the recorded event.
+        let mut event = self.replay.peek_event();
         let step = self.replay.step(|output| {
-            if let Output::Event(taken) = output {
-                event = Some(Note::new(Class::Event, "event", printable(&event_text(&taken))));
+            if let Output::Event(rerun) = output {
+                event.get_or_insert(rerun);
             }
         });
+        let event = event.map(|event| Note::new(Class::Event, "event", printable(&event_text(&event))));
         let (sent, received): (Vec<_>, Vec<_>) = self.replay.tap().into_iter().partition(|traffic| traffic.is_sent);
         received.iter().for_each(|traffic| self.note_traffic(traffic));
         log::take().into_iter().chain(event).for_each(|note| self.note(note));
