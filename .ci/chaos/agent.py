@@ -80,7 +80,7 @@ class Agent(Host):
 
     async def launch(self, prefix: list[str]) -> None:
         process, tasks = self.process, self.stage.tasks
-        address = [f"-advertise={self.address}", "-rejoin"] if self.is_old else []
+        address = [f"-advertise={self.address}"] if self.is_old else []
         election = [f"-election=job:{self.voters}"] if self.voters else []
         agent = self.configured(prefix, process.file("log"))
         self.child = agent.launch(self.program(), *self.flags, *address, *election)

@@ -45,7 +45,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: swim
-          image: registry.example.org/swim:0.3.0
+          image: registry.example.org/swim:0.4.0
           # Without a host in -bind, the agent listens on IPv4 and IPv6.
           # The label keeps a clone of this namespace out of the cluster. docs/security.md explains how to add it to
           # running pods.
