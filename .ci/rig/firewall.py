@@ -11,19 +11,14 @@ TABLES = itertools.count()
 
 
 def border(hosts: Sequence[str]) -> tuple[str, str]:
-    """The matches for packets that leave this group, and for those that enter it, in a network of networks.py."""
+    """The matches for packets that leave this group, and for those that enter it, in the network of networks.py."""
     group = "{ " + ", ".join(hosts) + " }"
     return f"iifname {group} oifname != {group}", f"oifname {group} iifname != {group}"
 
 
 def dropping(*matches: str, also_arp: bool = False) -> AbstractAsyncContextManager[None]:
     """Drops packets that cross a bridge."""
-    return forwarding("bridge", [f"{'' if also_arp else 'ether type ip'} {match} drop" for match in matches])
-
-
-def isolating(hosts: Sequence[str]) -> AbstractAsyncContextManager[None]:
-    """Drops all packets between these hosts of `networks.routed` and the others."""
-    return forwarding("ip", [f"{match} drop" for match in border(hosts)])
+    return forwarding([f"{'' if also_arp else 'ether type ip'} {match} drop" for match in matches])
 
 
 async def set_on_host(host: Host, hook: str, *rules: str) -> None:
@@ -44,9 +39,9 @@ def on_loopback(*rules: str) -> Iterator[None]:
 
 
 @asynccontextmanager
-async def forwarding(family: str, rules: Sequence[str]) -> AsyncIterator[None]:
+async def forwarding(rules: Sequence[str]) -> AsyncIterator[None]:
     """Each fault has a table of its own, so that faults can overlap."""
-    name = f"{family} t{next(TABLES)}"
+    name = f"bridge t{next(TABLES)}"
     await shell(f"nft '{table(name, 'forward', rules)}'")
     yield
     await shell(f"nft delete table {name}")
