@@ -28,7 +28,7 @@ class Member:
         self.directory, self.name, self.ip = directory, name, ip
         self.directory.mkdir()
         self.process: subprocess.Popen[str] | None = None
-        self.reports: dict[str, list[str]] = {"event": [], "failed": [], "leads": [], "state": ["-"]}
+        self.reports: dict[str, list[str]] = {"event": [], "failed": [], "leads": [], "missed": [], "state": ["-"]}
 
     def start(self, program: Path, seed: str) -> None:
         line = [program, self.name, f"{self.ip}:7946", str(ELECTION_SIZE), seed]
