@@ -135,6 +135,26 @@ impl Serialize for MemberInfo {
 }
 
 impl MemberInfo {
+    /// For the driver: a member that has gone, of which a snapshot knows no more than this.
+    #[doc(hidden)]
+    pub fn departed(name: Name, address: SocketAddr, meta: Box<[u8]>, status: Status) -> Self {
+        Self {
+            name,
+            address,
+            status,
+            state: None,
+            incarnation: Incarnation::NONE,
+            status_time: LamportTime(0),
+            meta,
+            versions: Versions::default(),
+            silence: None,
+            is_silent: false,
+            is_degraded: false,
+            values: Values::default(),
+            generation: None,
+        }
+    }
+
     /// The member's decoded tags.
     pub fn tags(&self) -> Tags {
         Tags::decode(&self.meta)
