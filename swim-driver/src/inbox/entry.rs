@@ -2,6 +2,7 @@
 
 use swim_core::{Event, EventOrigin, Instant, LamportTime};
 
+use super::departure::Departure;
 use super::ledger::Run;
 
 /// An event and its place among all events.
@@ -69,6 +70,10 @@ impl Entry {
     /// Those events, for the ledger.
     pub(super) fn run(&self) -> Option<Run> {
         (self.user_events() > 0).then(|| Run::new(self.origin.as_ref(), self.user_events()))
+    }
+
+    pub(super) fn departure(&self) -> Option<Departure> {
+        Departure::of(self.other()?)
     }
 
     /// Whether it must not overtake user events. A query that names its receivers must not.

@@ -123,7 +123,7 @@ impl Consumer {
     }
 }
 
-/// [`Inbox::started`] must follow.
+/// [`Inbox::started`] must follow. A departure stays marked until the agent removes the mark.
 pub(super) fn take(
     consumer: &mut Consumer,
     owed: Option<&mut Owed>,

@@ -1,4 +1,4 @@
-//! The user events that wait for each consumer, and their lines in the snapshot.
+//! The user events and departures that wait for each consumer, and their lines in the snapshot.
 //!
 //! ```text
 //! # waits: ACCOUNT COUNT GENERATION FIRST MEMBER   these events of one process wait; the name is hexadecimal
@@ -7,6 +7,8 @@
 //! # taken: ACCOUNT 0                               the consumer is gone
 //! # tries: ACCOUNT COUNT GENERATION FIRST MEMBER   this event has been handed out so often
 //! # tries: ACCOUNT COUNT                           likewise the report of those that cannot be fetched
+//! # gone: ACCOUNT KIND ADDRESS TAGS MEMBER         this departure waits; KIND is `failed` or `left`
+//! # told: ACCOUNT KIND ADDRESS TAGS MEMBER         it waits no longer; the tags and the name are hexadecimal
 //! ```
 //!
 //! As with the node's records, repeating the latest lines changes nothing. The lines count only after the last one that
@@ -21,6 +23,8 @@ use std::io::Write as _;
 
 use swim_core::serf::snapshot::Record;
 use swim_core::{EventOrigin, Name};
+
+use super::departure::Departure;
 
 /// A number by which the next process knows the same reader or handler.
 pub(crate) type Account = u64;
@@ -63,6 +67,12 @@ pub(crate) enum Note {
     Tried(Account, Run),
     /// Removes the count of the events without a number, and with it the consumer.
     Gone(Account),
+    /// A departure waits once more, or once less.
+    Departure {
+        account: Account,
+        departure: Departure,
+        waits: bool,
+    },
 }
 
 impl Note {
@@ -79,6 +89,8 @@ pub(crate) struct Ledger {
     pub(super) counts: BTreeMap<Account, u64>,
     /// The last [`Note::Tried`] for each sender.
     pub(super) tries: BTreeMap<(Account, Option<Sender>), Run>,
+    /// How often each departure waits. The file only says whether it does.
+    pub(super) departures: BTreeMap<(Account, Departure), u32>,
 }
 
 /// The changes of a ledger that the file does not say yet.
@@ -86,6 +98,7 @@ pub(crate) struct Ledger {
 pub(crate) struct Changes {
     lines: Vec<(Kind, Account, Run)>,
     counts: BTreeSet<Account>,
+    departures: BTreeSet<(Account, Departure)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -144,6 +157,12 @@ impl Ledger {
             Note::Tried(account, run) if run.count == 0 => _ = self.tries.remove(&(*account, run.sender())),
             Note::Tried(account, run) => _ = self.tries.insert((*account, run.sender()), run.clone()),
             Note::Gone(account) => _ = self.counts.remove(account),
+            Note::Departure { account, departure, waits } => {
+                let key = (*account, departure.clone());
+                let count =
+                    self.departures.remove(&key).unwrap_or(0).saturating_add_signed(if *waits { 1 } else { -1 });
+                self.departures.extend((count > 0).then_some((key, count)));
+            }
         }
     }
 
@@ -173,6 +192,7 @@ impl Ledger {
         for ((account, _), run) in &self.tries {
             write_line(out, Kind::Tries, *account, run);
         }
+        self.departures.keys().for_each(|key| write_departure(out, true, key));
     }
 
     fn set(&mut self, waits: bool, account: Account, run: &Run) {
@@ -203,11 +223,12 @@ impl Changes {
             Note::Waits(account, run) => self.merge(Kind::Waits, account, run),
             Note::Taken(account, run) => self.merge(Kind::Taken, account, run),
             Note::Tried(account, run) => self.lines.push((Kind::Tries, account, run)),
+            Note::Departure { account, departure, .. } => _ = self.departures.insert((account, departure)),
         }
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.lines.len() + self.counts.len()
+        self.lines.len() + self.counts.len() + self.departures.len()
     }
 
     /// Appends their lines, and forgets them. The `ledger` has them applied.
@@ -220,6 +241,9 @@ impl Changes {
             let count = ledger.counts.get(&account).copied();
             let kind = if count.is_some() { Kind::Waits } else { Kind::Taken };
             write_line(out, kind, account, &Run::new(None, count.unwrap_or(0)));
+        }
+        for key in core::mem::take(&mut self.departures) {
+            write_departure(out, ledger.departures.contains_key(&key), &key);
         }
     }
 
@@ -253,12 +277,27 @@ fn write_line(out: &mut Vec<u8>, kind: Kind, account: Account, Run { from, count
     };
     _ = write!(out, "# {kind}: {account} {count}");
     if let Some((member, generation, first)) = from {
-        _ = write!(out, " {generation} {first} ");
-        for byte in member.as_bytes() {
-            _ = write!(out, "{byte:02x}");
-        }
+        _ = write!(out, " {generation} {first}");
+        write_hex(out, member.as_bytes());
     }
     out.push(b'\n');
+}
+
+fn write_departure(out: &mut Vec<u8>, waits: bool, (account, departure): &(Account, Departure)) {
+    let Departure { name, address, has_left, meta } = departure;
+    let (kind, how) = (if waits { "gone" } else { "told" }, if *has_left { "left" } else { "failed" });
+    _ = write!(out, "# {kind}: {account} {how} {address}");
+    write_hex(out, meta);
+    write_hex(out, name.as_bytes());
+    out.push(b'\n');
+}
+
+/// Appends a space and one word.
+fn write_hex(out: &mut Vec<u8>, bytes: &[u8]) {
+    out.push(b' ');
+    for byte in bytes {
+        _ = write!(out, "{byte:02x}");
+    }
 }
 
 /// Finds in the lines of a snapshot what the last process of a member has left.
@@ -279,6 +318,11 @@ impl LedgerReader {
     }
 
     pub(crate) fn note_comment(&mut self, line: &[u8]) {
+        match parse_departure(line) {
+            Some((true, key)) => _ = self.ledger.departures.insert(key, 1),
+            Some((false, key)) => _ = self.ledger.departures.remove(&key),
+            None => {}
+        }
         let Some((kind, account, run)) = parse_line(line) else { return };
         match (kind, &run.from) {
             ("unread:", _) => return self.unread.entry(account).or_default().push_back(run),
@@ -327,12 +371,30 @@ fn parse_line(line: &[u8]) -> Option<(&str, Account, Run)> {
     let from = match rest {
         [] => None,
         [generation, first, hex] => {
-            let bytes = (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok());
-            Some((Name::from(&*bytes.collect::<Option<Vec<_>>>()?), generation.parse().ok()?, first.parse().ok()?))
+            Some((Name::from(&*parse_hex(hex)?), generation.parse().ok()?, first.parse().ok()?))
         }
         _ => return None,
     };
     Some((kind, account.parse().ok()?, Run { from, count: count.parse().ok()? }))
+}
+
+/// Also returns whether the departure waits.
+fn parse_departure(line: &[u8]) -> Option<(bool, (Account, Departure))> {
+    let words: Vec<_> = str::from_utf8(line).ok()?.splitn(8, ' ').collect();
+    let ["#", kind @ ("gone:" | "told:"), account, how @ ("failed" | "left"), address, meta, name] = words[..] else {
+        return None;
+    };
+    let departure = Departure {
+        name: Name::from(&*parse_hex(name)?),
+        address: address.parse().ok()?,
+        has_left: how == "left",
+        meta: parse_hex(meta)?.into(),
+    };
+    Some((kind == "gone:", (account.parse().ok()?, departure)))
+}
+
+fn parse_hex(hex: &str) -> Option<Vec<u8>> {
+    (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok()).collect()
 }
 
 /// How many of the latest changes are searched for one that a new change continues.
@@ -351,6 +413,7 @@ mod tests {
 
     #[test]
     fn what_a_file_says() {
+        const GONE: &str = "# gone: 1 left [::1]:7946  62\n";
         let lines = "# waits: 1 5 9 3 61\nclock: 1\n# taken: 1 1 9 4 61\n# waits: 2 7\n";
         let state = "# waits: 1 1 9 3 61\n# waits: 1 3 9 5 61\n# waits: 2 7\n";
         for (rest, expected) in [
@@ -360,6 +423,10 @@ mod tests {
             ("alive: own 10.0.0.1:1\n", ""),
             ("# tries: 2 1\n# tries: 2 0\n", state),
             ("# tries: 1 1 9 3 61\n# tries: 1 2 9 5 61\n", &format!("{state}# tries: 1 2 9 5 61\n")),
+            (GONE, &format!("{state}{GONE}")),
+            (&format!("{GONE}{GONE}{}", GONE.replace("gone", "told")), state),
+            (&format!("{GONE}{}", GONE.replace("gone: 1", "told: 2")), &format!("{state}{GONE}")),
+            (&GONE.replace("left", "lost"), state),
             ("# unread: 1 3 9 3 61\nclock: 2\n", state),
             ("# unread: 1 3 9 3 61\n# read: 1 1\n", "# waits: 1 2 9 4 61\n"),
             ("# unread: 1 3 9 3 61\n# read: 1 18446744073709551615\n", ""),

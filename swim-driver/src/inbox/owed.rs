@@ -1,14 +1,18 @@
 //! What the consumers of the earlier process are owed, and which events may have ended that process.
 //!
 //! The node fetches the events again that the ledger lists as waiting. Each then goes only to the consumers that lack
-//! it. Those that cannot come again are counted, and reported at the start.
+//! it. Those that cannot come again are counted, and reported at the start. Departures are repeated from the
+//! ledger itself.
 
-use std::collections::BTreeMap;
+use core::net::SocketAddr;
+use core::ops::RangeInclusive;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use swim_core::LamportTime;
+use swim_core::{LamportTime, Name};
 
 use super::Host;
+use super::departure::Departure;
 use super::entry::{Body, Entry};
 use super::ledger::{ALL, Account, Ledger, Note, Run, Sender};
 
@@ -24,6 +28,10 @@ pub(super) struct Owed {
     new_from: BTreeMap<Sender, u64>,
     /// How many [suspects](Self::count_suspect) of each sender a consumer has taken.
     suspects: BTreeMap<(Account, Option<Sender>), u64>,
+    /// The departures that have not been repeated yet, by the accounts that lack them.
+    pub(super) departures: BTreeMap<Account, BTreeSet<Departure>>,
+    /// Whether the node has heard from its cluster, and so has listed the members that have returned.
+    pub(super) has_news: bool,
 }
 
 impl Owed {
@@ -56,13 +64,43 @@ impl Owed {
             ledger.apply(&note);
             notes.push(note);
         }
-        Self { host, is_restart, joined: LamportTime(u64::MAX), ledger, new_from, suspects: BTreeMap::new() }
+        let mut departures = BTreeMap::<_, BTreeSet<_>>::new();
+        for (account, departure) in core::mem::take(&mut ledger.departures).into_keys() {
+            departures.entry(account).or_default().insert(departure);
+        }
+        let (joined, suspects) = (LamportTime(u64::MAX), BTreeMap::new());
+        Self { host, is_restart, joined, ledger, new_from, suspects, departures, has_news: false }
+    }
+
+    /// Passes the departures that all consumers lack to these accounts.
+    pub(super) fn share_departures(&mut self, accounts: RangeInclusive<Account>, notes: &mut Vec<Note>) {
+        for departure in self.departures.remove(&ALL).unwrap_or_default() {
+            for account in accounts.clone() {
+                if self.departures.entry(account).or_default().insert(departure.clone()) {
+                    notes.push(Note::Departure { account, departure: departure.clone(), waits: true });
+                }
+            }
+            notes.push(Note::Departure { account: ALL, departure, waits: false });
+        }
+    }
+
+    /// Forgets the departures of a member that is back at this address.
+    pub(super) fn forget_departures(&mut self, name: &Name, address: SocketAddr, notes: &mut Vec<Note>) {
+        let first = Departure { name: name.clone(), address, has_left: false, meta: Box::default() };
+        for (&account, departures) in &mut self.departures {
+            while let Some(departure) = departures.range(&first..).next().cloned()
+                && (&departure.name, departure.address) == (name, address)
+            {
+                departures.remove(&departure);
+                notes.push(Note::Departure { account, departure, waits: false });
+            }
+        }
     }
 
     /// The accounts of the earlier process.
     pub(super) fn accounts(&self) -> impl Iterator<Item = Account> {
         let numbered = self.ledger.senders.values().flat_map(|numbers| numbers.ranges()).map(|(account, _)| account);
-        numbered.chain(self.ledger.counts.keys().copied())
+        numbered.chain(self.ledger.counts.keys().chain(self.departures.keys()).copied())
     }
 
     /// How many events each account must be told that it has missed. They cease to wait, so queue the reports in the
