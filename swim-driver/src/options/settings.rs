@@ -4,7 +4,8 @@
 use core::net::IpAddr;
 
 use swim_core::swim::config::Config as SwimConfig;
-use swim_core::{Codec, Config, ConfigError, KeyText};
+use swim_core::swim::config::NetworkError;
+use swim_core::{Codec, Config, ConfigError, KeyText, Network};
 use tracing::warn;
 
 use crate::options::Options;
@@ -28,6 +29,14 @@ pub(crate) fn check_places(options: &Options) -> Result<(), ConfigError> {
     refuse(misplaced(options))
 }
 
+/// Reads the entries of `allowed_networks`. Each is a list of networks and single addresses, separated by commas. The
+/// error has the item that is neither.
+pub fn parse_networks<'a>(texts: impl IntoIterator<Item = &'a str>) -> Result<Vec<Network>, (&'a str, NetworkError)> {
+    let parse =
+        |item: &'a str| item.parse::<IpAddr>().map(Network::from).or_else(|_| item.parse()).map_err(|it| (item, it));
+    texts.into_iter().flat_map(|text| text.split(',')).map(str::trim).map(parse).collect()
+}
+
 fn refuse(mut found: impl Iterator<Item = (&'static str, &'static str)>) -> Result<(), ConfigError> {
     found.next().map_or(Ok(()), |(field, reason)| Err(ConfigError::Unusable { field, reason }))
 }
@@ -40,6 +49,12 @@ fn fatal(config: &Config) -> impl Iterator<Item = (&'static str, &'static str)> 
     let timing = |it: &SwimConfig| (it.probe_interval, it.probe_timeout, it.suspicion_mult);
     let presets = [SwimConfig::lan(), SwimConfig::wan(), SwimConfig::local()];
     found([
+        (
+            swim.allowed_networks.iter().flatten().any(Network::looks_mistyped),
+            "swim.allowed_networks",
+            "a prefix shorter than 8 admits public hosts, and this address has host bits, as in 192.168.1.0/2 for /24. \
+             Correct the prefix, or write the first address of the network",
+        ),
         (
             ip.is_multicast() || matches!(ip, IpAddr::V4(ip) if ip.is_broadcast()),
             "advertise",
