@@ -14,7 +14,5 @@ COPY --from=build /licences /usr/share/swim/licences
 RUN install -d -o 65534 -g 65534 /var/lib/swim
 USER 65534:65534
 EXPOSE 7946/tcp 7946/udp
-# On SIGINT the agent leaves gracefully, so that the others report no failure.
-STOPSIGNAL SIGINT
 ENTRYPOINT ["/usr/local/bin/swim"]
 CMD ["agent"]

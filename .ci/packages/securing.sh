@@ -3,7 +3,7 @@
 
 # The second seed of the manual.
 start_second() { # flags
-    systemd-run --unit=second --collect --service-type=notify --same-dir --property=KillSignal=SIGINT \
+    systemd-run --unit=second --collect --service-type=notify --same-dir \
         swim agent -node=second -bind=10.0.0.2:7947 -rpc-addr=127.0.0.2:7373 -retry-join=10.0.0.1:7946 "$@"
 }
 

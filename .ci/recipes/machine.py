@@ -68,6 +68,6 @@ class Machine:
         self.agent = self.spawn("swim", "agent", f"-config-dir={self.root}/etc/swim")
         (self.root / "agent.pid").write_text(str(self.agent.pid))
 
-    async def stop(self, how: signal.Signals = signal.SIGINT) -> None:
+    async def stop(self, how: signal.Signals = signal.SIGTERM) -> None:
         self.agent.signal(how)
         await self.agent.ended()

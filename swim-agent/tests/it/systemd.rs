@@ -116,7 +116,7 @@ fn the_unit_keeps_its_promises() {
     // With these settings, systemd creates /run/swim and /var/lib/swim. The files that swim.json names are in
     // /var/lib/swim.
     assert_eq!((value("RuntimeDirectory"), value("StateDirectory")), ("swim", "swim"));
-    assert_eq!((value("Type"), value("KillSignal")), ("notify", "SIGINT"));
+    assert_eq!((value("Type"), value("KillSignal")), ("notify", "SIGTERM"));
 }
 
 /// Checks the unit with `systemd-analyze`, if that is installed.
