@@ -9,6 +9,7 @@ use swim_tokio::swim_core::wire::codec::Codec;
 use crate::config::{Settings, tls};
 use crate::log::console::Console;
 use crate::rpc::listener::Endpoint;
+use crate::setting_names::allowed_networks;
 
 pub(crate) fn print(
     console: &Console,
@@ -41,6 +42,9 @@ pub(crate) fn print(
             "                        TLS: {mode}{}",
             if mode == "only" { "" } else { ", NOT ENFORCED YET" }
         ));
+    }
+    if let Some(networks) = allowed_networks(&config) {
+        console.info(&format!("           Allowed networks: {networks}"));
     }
     if let Some(zone) = &config.zone {
         console.info(&format!("                       Zone: {zone}"));

@@ -49,3 +49,13 @@ const NOT_INHERITED: [&str; 10] = [
     "SWIM_USER_MEMBER",
     "SWIM_USER_NUMBER",
 ];
+
+/// Who holds the socket of an RPC client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Owner {
+    /// Root, or the agent's user.
+    Us,
+    Other,
+    /// The system cannot tell.
+    Unknown,
+}

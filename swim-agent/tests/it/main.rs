@@ -15,6 +15,7 @@ mod cluster;
 #[cfg(unix)]
 mod commands;
 mod completion;
+mod defaults;
 #[cfg(unix)]
 mod delivery;
 #[cfg(unix)]

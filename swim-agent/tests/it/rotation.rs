@@ -59,6 +59,10 @@ fn a_rotation_that_has_failed_can_be_run_again() {
     b.swim("leave", &[]);
     a.members_until(|members| members.contains("left"));
     let said = a.swim("keys", &["-rotate"]);
+    assert!(said.code == Some(1) && said.stdout.contains("would come back with the old key: b."), "{said:?}");
+    assert_eq!(stored(), [OLD, NEW]);
+    let said = a.swim("keys", &["-rotate", "-ignore-down"]);
+    assert!(said.stderr.contains("need the new keyring to return: b"), "{said:?}");
     let [key] = &stored()[..] else { panic!("{said:?}") };
     assert!(said.code == Some(0) && ![OLD, NEW].contains(&key.as_str()) && !said.stdout.contains(key), "{said:?}");
 }
@@ -121,6 +125,30 @@ fn a_rotation_removes_nothing_while_somebody_else_changes_the_keys() {
 }
 
 #[test]
+fn a_rotation_keeps_the_old_key_if_a_member_stops_meanwhile() {
+    let directory = Directory::new("stop-in-rotation");
+    let files = ["a", "b"].map(|name| directory.write(name, &format!("[\"{OLD}\"]")));
+    let a = Agent::start("a", &[TOKEN, UNHURRIED, "-keyring-file", &files[0]]);
+    let b = Agent::start("b", &[UNHURRIED, "-keyring-file", &files[1], "-join", &a.bind.to_string()]);
+    a.members_until(|members| members.matches("alive").count() == 2);
+    let rpc = proxy(&a.rpc, "use-key", move || _ = b.swim("leave", &[]));
+    let said = swim(&["keys", "-rpc-auth=token", &rpc, "-rotate"]);
+    assert!(said.code == Some(1) && said.stdout.contains("The key has not been removed"), "{said:?}");
+    assert!(std::fs::read_to_string(&files[0]).unwrap().contains(OLD));
+}
+
+#[test]
+fn a_seed_that_has_just_started_changes_no_key() {
+    let directory = Directory::new("fresh-seed");
+    let keyring = directory.write("keys", &format!("[\"{OLD}\"]"));
+    let a = Agent::start_reserved("a", &[TOKEN, "-keyring-file", &keyring]);
+    for said in [a.swim("keys", &["-rotate"]), a.swim("query", &["-until-answered", "-timeout=1s", "q"])] {
+        assert!(said.code == Some(1) && (said.stdout + &said.stderr).contains("less than a minute"));
+    }
+    assert!(std::fs::read_to_string(&keyring).unwrap().contains(OLD));
+}
+
+#[test]
 fn members_that_would_lose_a_new_key_are_named() {
     let directory = Directory::new("unstored");
     let a = Agent::start("a", &[TOKEN, UNHURRIED, "-keyring-file", &directory.write("keys", &format!("[\"{OLD}\"]"))]);
@@ -139,17 +167,18 @@ fn a_key_is_not_used_if_that_would_lock_a_member_out() {
     let a = Agent::start("a", &[TOKEN, UNHURRIED, "-keyring-file", &keyring]);
     let b = Agent::start("b", &[UNHURRIED, "-encrypt", OLD, "-join", &a.bind.to_string()]);
     a.members_until(|members| members.matches("alive").count() == 2);
-    let is_refused = |reason: &str| {
+    let is_refused = |reason: &str, flag: Option<&str>| {
         let said = a.swim("keys", &["-use", NEW]);
-        assert!(said.code == Some(1) && said.stdout.contains(reason) && said.stdout.contains("-force"), "{said:?}");
+        assert!(said.code == Some(1) && said.stdout.contains(reason), "{said:?}");
+        assert_eq!(["-force", "-ignore-down"].into_iter().find(|flag| said.stdout.contains(flag)), flag);
         assert!(std::fs::read_to_string(&keyring).unwrap().split('"').nth(1) == Some(OLD));
     };
-    is_refused("Only 1 of 2 members have this key");
+    is_refused("Only 1 of 2 members have this key", Some("-force"));
     assert_eq!(a.swim("keys", &["-install", NEW]).code, Some(0));
-    is_refused("would restart with the old key: b.");
+    is_refused("would restart with the old key: b.", None);
     drop(b);
     a.members_until(|members| members.contains("failed"));
-    is_refused("would come back with the old key: b.");
+    is_refused("would come back with the old key: b.", Some("-ignore-down"));
     assert_eq!(a.swim("keys", &["-force", "-use", NEW]).code, Some(0));
 }
 

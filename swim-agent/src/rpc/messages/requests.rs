@@ -66,6 +66,8 @@ messages! {
         value: Option<String>,
         /// Whether the list counts although the agent has lost all other members.
         alone: bool,
+        /// Whether the client is about to do something that must reach all members.
+        reach: bool,
     }
 }
 
