@@ -4,6 +4,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::events::Inbox;
+use super::kept::Kept;
 use super::leaders::Term;
 use super::members::Known;
 use super::values::Values;
@@ -59,6 +60,7 @@ pub(super) struct Process {
     /// The user events and queries that it has got.
     pub(super) heard: BTreeSet<Message>,
     pub(super) inbox: Inbox,
+    pub(super) kept: Kept,
     pub(super) values: Values,
 }
 
@@ -77,9 +79,10 @@ impl Facts {
 
     pub(super) fn start(&mut self, start: Start) {
         let id = self.processes.len();
-        let earlier = start.resumes.map(|earlier| &mut self.processes[earlier]);
+        let mut earlier = start.resumes.map(|earlier| &mut self.processes[earlier]);
         let values = earlier.as_ref().filter(|_| start.keeps_values).map(|it| it.values.kept()).unwrap_or_default();
         let joined = earlier.as_ref().and_then(|it| it.joined);
+        let kept = earlier.as_mut().map(|it| core::mem::take(&mut it.kept)).unwrap_or_default();
         let inbox = Inbox::resume(
             earlier.map(|it| core::mem::replace(&mut it.inbox, Inbox::resume(None, &it.start, self.now))),
             &start,
@@ -87,12 +90,24 @@ impl Facts {
         );
         self.running.insert(id);
         self.by_name.entry(start.name.clone()).or_default().push(id);
-        self.processes.push(Process { id, start, started: self.now, joined, inbox, values, ..Process::default() });
+        self.processes.push(Process {
+            id,
+            start,
+            started: self.now,
+            joined,
+            inbox,
+            kept,
+            values,
+            ..Process::default()
+        });
     }
 
     pub(super) fn end(&mut self, id: Pid, how: Stop) {
         super::events::close(self, id, how);
         self.running.remove(&id);
+        if how.is_sudden() {
+            self.processes[id].kept.killed = Some(self.now);
+        }
         self.processes[id].ended = Some((self.now, how));
     }
 

@@ -12,6 +12,7 @@ mod causes;
 mod events;
 mod facts;
 pub mod insides;
+mod kept;
 mod leaders;
 mod lists;
 mod load;
@@ -35,7 +36,8 @@ use crate::scenario::Setting;
 pub const RULES: &[&str] = &[
     "one-cluster", "clusters-apart", "one-name", "true-list", "quick-crash", "true-failed", "true-isolated",
     "true-conflict", "isolated-first", "quick-return", "quiet-restart", "restart-seen", "dead-stay-dead",
-    "same-departure", "quick-leave", "clean-exit", "agreement", "events-give-list", "no-strays", "true-cause",
+    "same-departure", "quick-leave", "clean-exit", "agreement", "events-give-list", "kept-list",
+    "no-strays", "true-cause",
     "newest-value", "quick-values", "transfer-ends",
     "event-once", "event-order", "event-or-missed", "event-retained", "true-missed", "no-old-events", "last-event",
     "quick-events", "quick-catch-up", "query-answered", "query-once",
@@ -163,6 +165,7 @@ impl Judge {
             Entry::Published { process, key, version } => values::publish(facts, process, key, version),
             Entry::Told(process, news) => told(facts, report, process, news),
             Entry::Got { process, consumer, receipt } => events::receive(facts, report, process, consumer, receipt),
+            Entry::Applied(process, member) => kept::apply(facts, report, process, member),
             Entry::Asked(query) => queries::answered(facts, report, query),
             Entry::Leads { process, token, since } => leaders::sight(facts, report, process, token, since),
             Entry::Lists(process, list) => members::sample(facts, report, process, list),
@@ -241,6 +244,7 @@ fn duty(facts: &Facts, claim: &Claim) -> Option<Duty> {
         Claim::Tags(owners) => lists::tags(owners),
         Claim::SameDeparture(process) => lists::same_departure(facts, process),
         Claim::ListsAsTold => Duty::of("events-give-list", members::untold),
+        Claim::KeptLists => Duty::of("kept-list", kept::untrue),
         Claim::RestartSeen(process) => members::restart_seen(facts, process),
         Claim::QuietRestart(process) => members::quiet_restart(facts, process),
         Claim::QuickLeave(took) => members::quick_leave(took),

@@ -4,8 +4,9 @@
 use std::fs;
 
 use futures_lite::future::poll_once;
+use swim_core::Codec;
 use swim_driver::{Cluster, Event, Events, MemberEvent};
-use swim_sim::{Simulated, secs};
+use swim_sim::{Simulated, ms, secs};
 
 use crate::durable::{Scene, story};
 
@@ -193,5 +194,99 @@ fn a_member_that_only_an_earlier_release_has_recorded_is_not_reported_as_failed(
         let b = scene.launch("b", &[]).await;
         scene.sim.sleep(secs(40)).await;
         assert_eq!(b.members().len(), 2);
+    });
+}
+
+#[test]
+fn departures_that_were_not_read_come_once_after_the_restart() {
+    for (coalescing, is_killed) in [(0, false), (0, true), (60, false), (60, true)] {
+        story(async |scene| {
+            let all = four(scene).await;
+            all[1].run_until(async {}).await.unwrap();
+            let mut options = scene.options("b", &[]);
+            options.config.serf.coalesce_period = secs(coalescing);
+            options.config.serf.quiescent_period = secs(coalescing);
+            let b = Cluster::start_on(scene.sim.runtime("b"), options).await.unwrap();
+            let _unread = b.events();
+            scene.sim.sleep(secs(70)).await;
+            all[2].run_until(async {}).await.unwrap();
+            scene.kill("d");
+            scene.sim.sleep(secs(10)).await;
+            if is_killed {
+                scene.kill("b");
+            } else {
+                b.run_until(async {}).await.unwrap();
+            }
+
+            for expected in [&["c=left", "d=failed"][..], &[]] {
+                let b = scene.launch("b", &[]).await;
+                let mut events = b.events();
+                scene.sim.sleep(secs(20)).await;
+                assert_eq!(departures(&mut events).await, expected, "{coalescing} {is_killed}");
+                b.run_until(async {}).await.unwrap();
+            }
+        });
+    }
+}
+
+#[test]
+fn the_departure_of_a_member_that_is_back_is_not_repeated() {
+    story(async |scene| {
+        let all = four(scene).await;
+        let _unread = all[1].events();
+        scene.kill("d");
+        scene.sim.sleep(secs(10)).await;
+        all[1].run_until(async {}).await.unwrap();
+        let _d = scene.start("d", &["a"]).await;
+        let b = scene.launch("b", &[]).await;
+        let mut events = b.events();
+        scene.sim.sleep(secs(20)).await;
+        assert_eq!(departures(&mut events).await, [""; 0]);
+    });
+}
+
+#[test]
+fn a_leave_comes_before_the_join_of_a_successor_at_its_address() {
+    story(async |scene| {
+        let all = four(scene).await;
+        all[1].run_until(async {}).await.unwrap();
+        all[3].run_until(async {}).await.unwrap();
+        let successor = Cluster::start_on(scene.sim.runtime("d"), scene.options("e", &["a"])).await.unwrap();
+        scene.sim.sleep(secs(5)).await;
+
+        let b = scene.launch("b", &[]).await;
+        let (mut events, mut seen) = (b.events(), Vec::new());
+        scene.sim.sleep(secs(20)).await;
+        while let Some(Some(event)) = poll_once(events.next()).await {
+            if let Event::Member { kind, member } = event
+                && member.address == successor.local().address
+            {
+                seen.push((kind, member.name));
+            }
+        }
+        assert_eq!(seen, [(MemberEvent::Leave, "d".into()), (MemberEvent::Join, "e".into())]);
+    });
+}
+
+#[test]
+fn a_leave_is_no_failure_on_the_wire_of_serf() {
+    story(async |scene| {
+        let start = async |name| {
+            let mut options = scene.options(name, &["a"]);
+            (options.config.wire.codec, options.snapshot) = (Codec::Serf, None);
+            Cluster::start_on(scene.sim.runtime(name), options).await.unwrap()
+        };
+        let others = [start("a").await, start("b").await, start("c").await];
+        let mut readers = others.each_ref().map(Cluster::events);
+        for round in 0..100 {
+            let d = start("d").await;
+            scene.sim.sleep(ms(3000 + 37 * round)).await;
+            d.leave().await.unwrap();
+            d.shutdown().await;
+            scene.sim.sleep(secs(1)).await;
+            for events in &mut readers {
+                assert!(departures(events).await.iter().all(|it| it == "d=left"), "round {round}");
+            }
+        }
     });
 }

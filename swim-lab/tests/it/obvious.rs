@@ -245,9 +245,12 @@ fn a_key_is_not_used_if_that_would_lock_a_member_out() {
         all.sim.power_off("c");
         assert!(!a.keys().use_key(&new).await.unwrap().is_complete(), "c does not answer");
         all.sim.sleep(secs(10)).await;
-        is_refused(a.keys().use_key(&new).await.unwrap(), "c", "has failed");
+        is_refused(a.keys().use_key(&new).await.unwrap(), "c", "is down");
         a.force_leave(b"c", false).await.unwrap();
-        assert!(a.keys().use_key(&new).await.unwrap().is_complete());
+        is_refused(a.keys().use_key(&new).await.unwrap(), "c", "is down");
+        is_refused(a.keys().remove(&new).await.unwrap(), "c", "is down");
+        let report = a.keys().ignoring_down().use_key(&new).await.unwrap();
+        assert!(report.is_complete() && report.left_behind == ["c".into()], "{report:?}");
         assert_ne!(all.at("b").keys().keyring()[0], old.id());
     });
 }
