@@ -46,8 +46,9 @@ async fn main() -> Result<(), Box<dyn core::error::Error>> {
 
     while let Some((event, origin)) = events.next_with_origin().await {
         if tally.apply(&event, origin.as_ref()) {
-            // A panic leaves the event unread, unlike a return. Also sync the file if it must outlast a power failure.
-            fs::write(&new_file, serde_json::to_vec(&tally)?).and_then(|()| fs::rename(&new_file, &file)).expect(&file);
+            // If this fails, the event stays unread. Also sync the file if it must outlast a power failure.
+            fs::write(&new_file, serde_json::to_vec(&tally)?)?;
+            fs::rename(&new_file, &file)?;
             println!("{} counted, {} missed", tally.count, tally.missed);
         }
     }

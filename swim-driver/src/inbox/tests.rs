@@ -86,7 +86,7 @@ impl Scene {
     fn first(&mut self, letters: &'static str, client: u64) -> String {
         let id = self.stream(letters, client);
         let text = self.text(id);
-        self.inbox.close(id, false);
+        self.inbox.close(id);
         text
     }
 }
@@ -179,7 +179,7 @@ fn each_has_its_own_queue_and_its_end() {
     let [first, second] = [(); 2].map(|()| scene.inbox.subscribe_reader(false));
     scene.send("x");
     assert_eq!(scene.text(second), "x");
-    scene.inbox.close(second, false);
+    scene.inbox.close(second);
     scene.send("y");
     assert_eq!(scene.inbox.consumers.len(), 1);
     scene.inbox.stop(Stage::Stopped);
@@ -193,9 +193,9 @@ fn when_an_event_counts_as_read() {
     let table: [(Then, _); 5] = [
         (|_, _| (), true),
         (|scene, reader| _ = scene.next(reader), false),
-        (|scene, reader| scene.inbox.close(reader, false), false),
-        (|scene, reader| scene.inbox.close(reader, true), true),
-        (|scene, _| scene.inbox.begin_exit(), false),
+        (|scene, reader| scene.inbox.acknowledge(reader), false),
+        (|scene, reader| scene.inbox.close(reader), true),
+        (|scene, _| scene.inbox.stop(Stage::Ended), true),
     ];
     for (row, (then, waits)) in table.into_iter().enumerate() {
         for event in [user(b'x', 1), Event::Missed { count: 1 }] {
@@ -211,8 +211,8 @@ fn when_an_event_counts_as_read() {
 
 /// The events of another sender come first each time.
 #[test]
-fn nothing_ends_every_process() {
-    let table = [("# waits: 0 1 9 5 61", "x x [1] [1] [1] -"), ("# waits: 0 3", "[3] [3] [3] - - -")];
+fn an_event_that_ends_every_process_becomes_a_report_that_stays() {
+    let table = [("# waits: 0 1 9 5 61", "x x [1] [1] [1] [1]"), ("# waits: 0 3", "[3] [3] [3] [3] [3] [3]")];
     for (lines, expected) in table {
         let mut scene = Scene::restarted(Host::Program, lines);
         let mut got = Vec::new();
@@ -323,7 +323,7 @@ fn an_open_stream_takes_the_events_that_it_gets_live() {
     scene.inbox.give_back(1);
     let job = scene.stream("x", 2);
     scene.send("xxy");
-    scene.inbox.close(job, false);
+    scene.inbox.close(job);
     scene.send("x");
     assert_eq!(scene.first("xy!", 3), "[2]yx");
 }
@@ -343,7 +343,7 @@ fn an_open_stream_of_another_program_leaves_its_live_events_to_a_later_one() {
         let logging = scene.stream(letters, 1);
         scene.send("xyx");
         if !is_open {
-            scene.inbox.close(logging, false);
+            scene.inbox.close(logging);
         }
         assert_eq!(scene.first("x", next), expected, "{letters} {is_open} {next}");
     }

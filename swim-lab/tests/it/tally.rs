@@ -9,8 +9,8 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use counting::Tally;
-use futures_lite::future::or;
-use swim_driver::{Cluster, Event, LamportTime, Options, Runtime as _};
+use futures_lite::future::{or, zip};
+use swim_driver::{Cluster, Options, Runtime as _};
 use swim_sim::rng::Rng;
 use swim_sim::schedule::Faults;
 use swim_sim::{Simulated, ms, secs};
@@ -24,11 +24,23 @@ struct World {
     /// that is killed at once is in no snapshot.
     accepted: Cell<u64>,
     sent: Cell<u64>,
+    /// The member whose store fails.
+    store_down: Cell<Option<&'static str>>,
     stored: RefCell<BTreeMap<&'static str, Tally>>,
 }
 
-/// A kill may come before an event is stored, or after that and before it counts as read.
+/// A kill or a stop may come before an event is stored, or after that and before it counts as read. While the store is
+/// down, the program exits and starts again.
 async fn count(name: &'static str, world: Rc<World>, snapshot: PathBuf) {
+    let runtime = Simulated::current().expect("it runs on a machine");
+    while count_until_exit(name, &world, snapshot.clone()).await.is_err() {
+        runtime.sleep_until(runtime.now() + secs(1)).await;
+    }
+}
+
+struct StoreIsDown;
+
+async fn count_until_exit(name: &'static str, world: &World, snapshot: PathBuf) -> Result<(), StoreIsDown> {
     let mut options = Options::lan(name, ([0, 0, 0, 0], 7946).into());
     options.seeds = NAMES.map(String::from).into();
     options.snapshot = Some(snapshot);
@@ -37,15 +49,20 @@ async fn count(name: &'static str, world: Rc<World>, snapshot: PathBuf) {
     let mut events = cluster.events();
 
     let read = async {
-        let stop = async || {
-            cluster.runtime().stop_requested().await;
-            None
-        };
-        while let Some((event, origin)) = or(stop(), events.next_with_origin()).await {
+        while let Some((event, origin)) = events.next_with_origin().await {
             pause(ms(40)).await;
-            world.stored.borrow_mut().entry(name).or_default().apply(&event, origin.as_ref());
+            let mut tally = world.stored.borrow().get(name).cloned().unwrap_or_default();
+            if tally.apply(&event, origin.as_ref()) && world.store_down.get() == Some(name) {
+                return Err(StoreIsDown);
+            }
+            world.stored.borrow_mut().insert(name, tally);
             pause(ms(40)).await;
         }
+        Ok(())
+    };
+    let stop = async {
+        cluster.runtime().stop_requested().await;
+        Ok(())
     };
     let send = async {
         loop {
@@ -57,8 +74,9 @@ async fn count(name: &'static str, world: Rc<World>, snapshot: PathBuf) {
             }
         }
     };
-    or(read, send).await;
+    let exit = or(stop, or(read, send)).await;
     cluster.shutdown().await;
+    exit
 }
 
 /// Returns how many of the tallies are exact. All others have been told how many events they have missed.
@@ -73,7 +91,13 @@ fn exact_tallies(seed: u64) -> usize {
         }
         sim.sleep(secs(5)).await;
         world.is_sending.set(true);
-        schedule.play(sim).await;
+        let outage = async {
+            sim.sleep(ms(seed * 997 % 20_000)).await;
+            world.store_down.set(NAMES.get(seed as usize % 6).copied());
+            sim.sleep(ms(seed * 613 % 10_000)).await;
+            world.store_down.set(None);
+        };
+        zip(schedule.play(sim), outage).await;
         world.is_sending.set(false);
         sim.sleep(secs(180)).await;
     });
@@ -88,16 +112,6 @@ fn exact_tallies(seed: u64) -> usize {
         );
     }
     stored.values().filter(|tally| tally.missed == 0).count()
-}
-
-#[test]
-fn a_report_may_repeat_events_and_follow_later_ones() {
-    let mut tally = Tally::default();
-    let user = Event::User { ltime: LamportTime(1), name: [].into(), payload: None, coalesce: false };
-    for (event, number) in [(&user, 1), (&user, 1), (&user, 7), (&Event::Missed { count: 6 }, 1), (&user, 7)] {
-        tally.apply(event, Some(&swim_core::internal::origin("a".into(), 9, number)));
-    }
-    assert_eq!((tally.count, tally.missed), (2, 5));
 }
 
 #[test]
