@@ -5,7 +5,7 @@ use core::task::{Context, Poll};
 use core::time::Duration;
 use std::io;
 
-use tokio::io::{AsyncWrite, AsyncWriteExt};
+use tokio::io::AsyncWrite;
 use tokio::time::{Sleep, sleep};
 
 /// A writer that fails if `limit` passes without any progress. The total time has no limit, because lists of members
@@ -41,9 +41,4 @@ impl<W: AsyncWrite + Unpin> AsyncWrite for WriteTimeout<W> {
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.writer).poll_shutdown(cx)
     }
-}
-
-/// Writes all of `bytes` through a [`WriteTimeout`].
-pub(crate) async fn write_all(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8], limit: Duration) -> io::Result<()> {
-    WriteTimeout::new(stream, limit).write_all(bytes).await
 }

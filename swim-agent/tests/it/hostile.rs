@@ -284,11 +284,11 @@ fn six_hundred_streams(start: Start) {
 }
 
 /// A client has hundreds of event streams and never reads. Another client still gets every event immediately. The
-/// memory for data that waits for the first client is limited, and in the end that client is disconnected.
+/// memory for data that waits for the first client is limited.
 fn a_client_that_never_reads(start: Start) {
     const EVENTS: u64 = 3000;
-    let processor = Processor::take();
-    let mut agent = start("a", &["-log-level=debug"]);
+    let _processor = Processor::take();
+    let agent = start("a", &[]);
     let mut deaf = Client::shaken(&agent);
     for seq in 1..=500 {
         assert_eq!(deaf.ask("stream", seq, &json!({ "Type": "user" })), Ok(None));
@@ -304,15 +304,32 @@ fn a_client_that_never_reads(start: Start) {
     }
     is_well(&agent);
     is_small(&agent);
-    drop(processor);
-    agent.wait_for("has stopped reading");
+}
+
+#[test]
+#[cfg(unix)]
+fn a_client_that_reads_nothing_gives_way_at_the_limit() {
+    let mut agent = Agent::start_with(crate::support::after("ulimit -n 64"), "127.0.0.1", "a", &[]);
+    let mut deaf = Client::shaken(&agent);
+    for seq in 1..=500 {
+        assert_eq!(deaf.ask("stream", seq, &json!({ "Type": "user" })), Ok(None));
+    }
+    let mut others = Vec::from_iter((1..32).map(|_| Client::shaken(&agent)));
+    for n in 0..100 {
+        assert_eq!(others[0].ask("event", n, &json!({ "Name": "e", "Payload": "x".repeat(400) })), Ok(None));
+    }
+    agent.members_until(|members| members.contains("alive"));
+    agent.wait_for("it has read nothing for");
+    for client in &mut others {
+        assert_eq!(client.ask("stop", 100, &json!({ "Stop": 1 })), Ok(None));
+    }
 }
 
 /// A client stops event streams while many of their records are still being sent. No record is truncated. After the
 /// reply to `stop`, the stopped stream sends no more records. The connection can still be used.
 fn stopping_in_the_middle_of_a_flood(start: Start) {
     let _processor = Processor::take();
-    // The agent disconnects a client that reads nothing for ten seconds, so fill the buffers with few, long events.
+    // Fill the buffers with few, long events.
     let directory = Directory::new("long-events");
     let agent = start("a", &["-config-file", &directory.write("a.json", r#"{"user_event_size_limit": 9000}"#)]);
     let (mut flood, mut client) = (Client::shaken(&agent), Client::shaken(&agent));
