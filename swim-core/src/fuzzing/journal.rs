@@ -1,6 +1,6 @@
 //! Fuzzes the readers of journals and of recorded events.
 
-use crate::node::trace::journal::{Dropped, Entry, MAGIC, compact, events_of, segments};
+use crate::node::trace::journal::{Dropped, Entry, MAGIC, circumstances_of, compact, events_of, segments};
 
 /// Reads the bytes as they are, and as the body of a segment with the right checksum. Texts of messages must be
 /// printable, times must lie in their segment, and compaction must leave whole segments, among them the last.
@@ -9,7 +9,7 @@ use crate::node::trace::journal::{Dropped, Entry, MAGIC, compact, events_of, seg
 ///
 /// Panics if a check fails.
 pub fn run(bytes: &[u8]) {
-    let _any = events_of(bytes);
+    let _any = (events_of(bytes), circumstances_of(bytes));
     let framed =
         [&MAGIC[..], &(bytes.len() as u32).to_le_bytes(), &crc32fast::hash(bytes).to_le_bytes(), bytes].concat();
     for journal in [bytes, &framed] {

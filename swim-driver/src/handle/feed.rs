@@ -48,7 +48,7 @@ impl<R: Runtime> Feed<R> {
     }
 
     /// Gives an event to each reader.
-    pub fn publish(&self, event: Event) {
+    pub fn publish(&self, event: Event, origin: Option<swim_core::EventOrigin>) {
         if let Event::Condition { member, degraded } = &event {
             lock(&self.list).set_degraded(member, *degraded);
             self.changes.note_health(0, true);
@@ -56,7 +56,7 @@ impl<R: Runtime> Feed<R> {
         let members = lock(&self.list).len();
         self.inbox.with(|inbox| {
             inbox.learn(Facts { members, joined: LamportTime(0), is_leaving: false });
-            inbox.publish(event, None);
+            inbox.publish(event, origin);
         });
     }
 

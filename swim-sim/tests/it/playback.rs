@@ -288,3 +288,41 @@ fn a_full_recording_ends_without_a_member_that_its_journal_has_forgotten() {
     assert_eq!(lists[lists.len() - 2..], ["m0 m1 m2", "m0 m1"]);
     assert!(lacks.contains("ends as a journal") && !lacks.contains("wrong members"), "{lacks}");
 }
+
+#[test]
+fn events_are_played_with_their_origins_and_a_missing_shutdown_is_named() {
+    async fn origins(mut events: swim_driver::Events) -> Vec<swim_core::EventOrigin> {
+        let mut origins = Vec::new();
+        while let Some((_, origin)) = events.next_with_origin().await {
+            origins.extend(origin);
+        }
+        origins
+    }
+
+    let directory = TempDir::new().unwrap();
+    let path = directory.path().join("trace");
+    let got = run(1, async |sim| {
+        let members = Members::default();
+        members.start(sim, "m0", |options| options.trace = Some(TraceOptions::new(&path)), async |_| {});
+        members.start(sim, "m1", |_| {}, async |_| {});
+        sim.sleep(secs(5)).await;
+        let events = members.get("m0").events();
+        for name in ["m1", "m0", "m1"] {
+            members.get(name).user_event("login", None, false).unwrap();
+        }
+        sim.sleep(secs(5)).await;
+        members.get("m0").shutdown().await;
+        origins(events).await
+    });
+    assert_eq!(got.len(), 3);
+
+    let whole = std::fs::read(&path).unwrap();
+    block_on(1, async {
+        let playback = Recording::from(whole.clone()).play().unwrap();
+        assert_eq!((playback.lacks(), origins(playback.events()).await), (&[][..], got));
+        let cut = Recording::from(whole[..whole.len() / 2].to_vec()).play().unwrap();
+        assert!(cut.lacks().concat().contains("without a shutdown"));
+        let old = Recording::open("../compat/files/45be6586/recording").unwrap().play().unwrap();
+        assert!(old.lacks().concat().contains("no origins"), "{:?}", old.lacks());
+    });
+}

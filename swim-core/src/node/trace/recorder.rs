@@ -8,7 +8,7 @@ use crate::node::input::{Input, StreamAction, Transmit};
 use crate::node::trace::events::Encoded;
 use crate::node::trace::format::{CHECKPOINT_EVERY, Header, Outputs, encode, write_header};
 use crate::node::trace::lists::{Change, Recorded};
-use crate::serf::event::Event;
+use crate::serf::event::{Event, EventOrigin};
 use crate::time::Instant;
 use crate::versions::COMMIT;
 
@@ -67,8 +67,9 @@ impl Recorder {
 
     /// Records that the application has fetched an event. `Node::poll_event` gets no time, so this method uses the time
     /// of the last input.
-    pub(crate) fn event_taken(&mut self, event: &Event) {
-        encode(&(0_u64, Input::PollEvent, Encoded(event)), &mut self.written);
+    pub(crate) fn event_taken(&mut self, event: &Event, origin: Option<&EventOrigin>) {
+        let origin = origin.map(|it| (&it.member, it.generation, it.number));
+        encode(&(0_u64, Input::PollEvent, Encoded(event), origin), &mut self.written);
     }
 
     /// Adds the result of `Node::poll_transmit` to the hash of all datagrams, and writes a checkpoint of the outputs if

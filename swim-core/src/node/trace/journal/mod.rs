@@ -21,7 +21,7 @@ use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
 
 pub use self::dropped::{Dropped, compact};
-pub use super::events::{events_of, run_of};
+pub use super::events::{Circumstances, circumstances_of, events_of, run_of};
 pub use crate::journal::{Head, MAGIC, SAMPLE_INTERVAL, STALL_MIN, Segment, segments};
 use crate::journal::{kind, split_entries, split_short};
 pub use crate::log::meaning;
