@@ -18,10 +18,12 @@ use swim_core::{Config, Instant, Node, Status, StreamAction, StreamFailure, Stre
 fn main() -> Result<(), Box<dyn Error>> {
     let addresses: [SocketAddr; 2] = ["10.0.0.1:7946".parse()?, "10.0.0.2:7946".parse()?];
     let (mut now, death) = (Instant::ZERO, Instant::after_origin(Duration::from_secs(5)));
-    let mut nodes = [
-        Node::new(Config::lan("ant", addresses[0]), [1; 32], now)?,
-        Node::new(Config::lan("bee", addresses[1]), [2; 32], now)?,
-    ];
+    let start = |name, index: usize| {
+        let mut config = Config::lan(name, addresses[index]);
+        config.trusts_all_hosts = true; // A real network needs a key, or `swim.allowed_networks`.
+        Node::new(config, [index as u8 + 1; 32], now)
+    };
+    let mut nodes = [start("ant", 0)?, start("bee", 1)?];
     nodes[0].join(now, &addresses[1..], false);
 
     let (mut datagram, mut ends, mut shown) = (Vec::new(), HashMap::new(), None);

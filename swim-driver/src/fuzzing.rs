@@ -25,6 +25,7 @@ pub fn options(bytes: &[u8]) {
     if config.validate().is_err() || settings::check(&config).is_err() {
         return;
     }
+    config.trusts_all_hosts = true;
     let mut now = Instant::ZERO;
     let mut node = Node::new(config, [7; 32], now).expect("a node accepts valid settings");
     for _ in 0..20 {

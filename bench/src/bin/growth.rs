@@ -432,6 +432,7 @@ fn carry(now: Instant, nodes: [&mut Node; 2]) {
 fn config(slot: usize, rng: &mut Rng) -> Config {
     let mut config = Config::lan(format!("node-{:011x}", rng.next_u64() >> 20).as_str(), address(slot));
     config.tags = [("role", "web"), ("version", "1.4.2")].into_iter().collect();
+    config.trusts_all_hosts = true;
     config.zone = arg("zones", false).then(|| format!("region-{}", slot % REGIONS));
     if arg("key", true) {
         config.wire.keyring.add(Key::new(&[7; 32]).unwrap()).unwrap();

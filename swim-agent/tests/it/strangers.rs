@@ -20,7 +20,7 @@ agent closed -bind=10.0.0.1 -allow=10.0.0.0/24 -metrics-addr=10.0.0.1:9100
 agent allowing -bind=10.0.0.2 -allow=10.0.0.0/24 -allow=10.0.1.7/32
 agent far -bind=10.0.1.7 $open
 "$swim" join -rpc-addr="unix:$PWD/far" 10.0.0.1 2>&1 | grep -o 'its allowed_networks'
-until_said closed 'ignored a host outside.*10.0.1.7.*allowed_networks'
+until_said closed 'Ignored 10.0.1.7, which is outside allowed_networks'
 curl -s 10.0.0.1:9100/metrics | grep -o '^swim_strangers_ignored_total [1-9]' | cut -d' ' -f1
 "$swim" join -rpc-addr="unix:$PWD/closed" 10.0.1.7 2>&1 | grep -o 'only to loopback and to its allowed_networks'
 counted far alive
@@ -30,7 +30,7 @@ until_counted allowing alive 2
 # Datagrams are ignored too.
 agent quiet -bind=10.0.0.1:8000 -allow=10.0.0.0/24 -transport=udp-only
 agent caller -bind=10.0.1.7:8000 $open -transport=udp-only -retry-join=10.0.0.1:8000
-until_said quiet 'ignored a host outside'
+until_said quiet 'which is outside allowed_networks'
 counted quiet alive
 "#;
     let refusal = "only to loopback and to its allowed_networks";

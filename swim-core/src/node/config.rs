@@ -77,6 +77,12 @@ pub struct Config {
     /// The function that decides whether a new member is admitted. A recording contains only the function's name.
     #[serde(skip)]
     pub admission: Option<Admission>,
+    /// Whether only members can reach the node, because the driver requires certificates or the network is simulated.
+    ///
+    /// Otherwise a node that does not require a key hears only loopback and `swim.allowed_networks`. It needs that list
+    /// unless it advertises a loopback address.
+    #[serde(skip)]
+    pub trusts_all_hosts: bool,
     /// Maximum number of incoming streams that can be open at the same time. At the limit, a new stream replaces an
     /// idle stream, or a stream from the address with the most streams. In addition, up to the same number of streams
     /// can wait with a complete request.
@@ -115,6 +121,7 @@ impl Config {
             swim: swim::config::Config::lan(),
             serf: serf::config::Config::default(),
             admission: None,
+            trusts_all_hosts: false,
             streams_max: 128,
             stream_bytes_max: 64 << 20,
         }
@@ -325,6 +332,12 @@ pub enum ConfigError {
         /// What would go wrong.
         reason: &'static str,
     },
+    /// Other hosts can reach the node, and it has neither a key nor `swim.allowed_networks`.
+    #[error(
+        "without a required key, every host that reaches this node could control the cluster. Give all members a key, \
+         or list the networks that you trust in swim.allowed_networks. In a test network, set trusts_all_hosts"
+    )]
+    Open,
 }
 
 fn fmt_protocol(version: &u8, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -113,7 +113,7 @@ pub struct MemberInfo {
 /// ```
 /// use swim_core::{Config, Instant, Node};
 ///
-/// let mut config = Config::lan("web-1", "10.0.0.7:7946".parse()?);
+/// let mut config = Config::lan("web-1", "127.0.0.1:7946".parse()?);
 /// config.tags.insert("role", "web");
 /// let node = Node::new(config, [7; 32], Instant::ZERO)?;
 /// assert_eq!(

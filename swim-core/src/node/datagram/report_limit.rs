@@ -69,7 +69,8 @@ pub(crate) fn may_be_misconfiguration(error: DatagramError) -> bool {
         | DatagramError::Checksum
         | DatagramError::Decompression
         | DatagramError::TooLarge
-        | DatagramError::Unsupported => false,
+        | DatagramError::Unsupported
+        | DatagramError::NotAllowed => false,
     }
 }
 

@@ -73,6 +73,7 @@ mod tests {
         let [mut node, mut member] = [("a", 1), ("b", 2)].map(|(name, n)| {
             let mut config = Config::lan(name, address(n));
             config.swim.stream_timeout = timeout;
+            config.trusts_all_hosts = true;
             Node::new(config, [n; 32], now).unwrap()
         });
         member.join(now, &[address(1)], false);

@@ -81,7 +81,7 @@ mod tests {
     /// `!` an incident. Quiet steps come before and after each, and at the end enough to fill the journal.
     fn journal(script: &str, len_max: usize) -> Vec<u8> {
         let mut now = Instant::ZERO;
-        let mut node = Traced::new(Config::lan("me", ([10, 0, 0, 1], 7946).into()), [7; 32], now, ()).unwrap();
+        let mut node = Traced::new(Config::lan("me", ([127, 0, 0, 1], 7946).into()), [7; 32], now, ()).unwrap();
         node.keep_journal(now, len_max);
         let own = node.node().local().to_info();
         let journal = node.node.core.lines.journal.as_mut().unwrap();
