@@ -1,33 +1,43 @@
 """A host with swim-core/examples/bare.rs, which drives the core as the documentation of `Node` says."""
 
+import signal
+
 from host import PORT, Host, Stage
-from record import Member
+from record import Member, Process
+from rig import networks
 
 STATUSES = {"member-join": "alive", "member-failed": "failed", "member-leave": "left"}
 
 
 class Bare(Host):
-    """It has no user events and no values, so only the rules about members apply to it."""
+    """It keeps a snapshot, and gets user events. It sends none, and has no values."""
 
     can_shut_down = False
 
     def __init__(self, stage: Stage, node: int) -> None:
-        super().__init__(stage, node, [])
+        super().__init__(stage, node, ["Reader"])
 
     async def launch(self, prefix: list[str]) -> None:
         addresses = (f"{address}:{PORT}" for address in (self.address, *self.stage.seeds()))
-        await self.launch_with_pipes(*prefix, self.stage.options.member, self.name, *addresses)
+        settings = ["STATE=.", f"ALLOW={networks.OVERLAY_SUBNET}"]
+        await self.launch_with_pipes(*prefix, *settings, self.stage.options.member, self.name, *addresses)
         self.listed: dict[str, Member] = {}
-        self.stage.tasks.create_task(self.listen(self.listed))
+        self.listening = self.stage.tasks.create_task(self.listen(self.process, self.listed))
 
-    async def listen(self, listed: dict[str, Member]) -> None:
+    async def ended(self) -> None:
+        await super().ended()
+        await self.listening
+
+    async def listen(self, process: Process, listed: dict[str, Member]) -> None:
         async for line in self.stdout:
-            _, kind, member = line.decode().split()
+            _, kind, rest = line.decode().strip().split(" ", 2)
             if kind in STATUSES:
-                listed[member] = Member(STATUSES[kind])
+                listed[rest] = Member(STATUSES[kind])
+            elif kind in ("user", "missed"):
+                process.got([0], f"{kind} {rest}")
 
     async def ask_to_stop(self, leave: bool) -> None:
-        self.stdin.close()
+        self.child.signal(signal.SIGTERM)
 
     async def members(self) -> dict[str, Member]:
         return dict(self.listed)

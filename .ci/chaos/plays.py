@@ -110,9 +110,14 @@ class BareMember(Play):
         def seconds(kind: str) -> float:
             return random.choice((0, 2, 5, 10)) if kind in STOPS else TOLERANCE + random.choice((4, 6, 15, 30))
 
-        faults = [(kind, 4) for kind in ("Leave", "Crash", "Freeze", "Suspend", "Partition")]
+        faults = [(kind, 4) for kind in ("Leave", "Crash", "Freeze", "Suspend", "Partition", "Leave", "Crash")]
         faults += [("Crash", node) for node in (1, 2, 3)]
-        return {"nodes": 4, "steps": in_turn(((kind, [node], seconds(kind)) for kind, node in faults), REST_SECONDS)}
+        steps = in_turn(((kind, [node], seconds(kind)) for kind, node in faults), REST_SECONDS)
+        traffic = {"every": duration(0.2), "count": steps[-1]["at"] // 200 + 1, "is_forgetful": False}
+        return {"nodes": 4, "setting": {"traffic": traffic}, "steps": steps}
+
+    def sender(self, random: Random) -> Host:
+        return random.choice(self.cluster.agents)
 
     def cast(self) -> list[Host]:
         agents = [Agent(self.stage, node, label="") for node in (1, 2, 3)]

@@ -8,15 +8,18 @@
 //! The members are called `left` and `right`, and leave the cluster after four seconds. Each prints a line for every
 //! member that joins or leaves, including itself, such as `left: member-join right`. At the end it prints how many
 //! members it knows: `left: 2 members`. With the arguments `NAME ADDRESS SEED ...`, the program runs one member until
-//! standard input ends.
+//! it gets SIGINT or SIGTERM, or standard input ends. It also prints the user events that it gets.
 //!
 //! If the environment variable `STATE` names a directory, that member keeps its snapshot and its keys there. To turn
-//! encryption on, write a key from `swim keygen` into the file `keys` in that directory.
+//! encryption on, write a key from `swim keygen` into the file `keys` in that directory. Without a key, an address other
+//! than loopback needs the variable `ALLOW`, with a network such as `10.0.0.0/24`.
 //!
-//! The example dials with the crate `socket2`, which needs its feature `all`. It also uses `getrandom`.
+//! The example dials with the crate `socket2`, which needs its feature `all`. It also uses `getrandom` and
+//! `signal-hook`.
 
 use core::error::Error;
 use core::net::SocketAddr;
+use core::sync::atomic::{AtomicBool, Ordering};
 use core::time::Duration;
 use std::net::{TcpListener, UdpSocket};
 use std::path::PathBuf;
@@ -25,7 +28,7 @@ use std::thread::spawn;
 use std::time::UNIX_EPOCH;
 
 use files::Files;
-use swim_core::{Config, Event, Instant, Node, Reply};
+use swim_core::{Config, Event, EventOrigin, Instant, Node, Reply};
 use threads::{News, Streams};
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -33,7 +36,12 @@ fn main() -> Result<(), Box<dyn Error>> {
         let seeds = seeds.iter().map(|seed| seed.parse()).collect::<Result<Vec<_>, _>>()?;
         let state = std::env::var_os("STATE").map(PathBuf::from);
         let input = spawn(|| std::io::stdin().lines().count());
-        return run(name, TcpListener::bind(address)?, &seeds, state, |_| input.is_finished());
+        let is_signalled = Arc::new(AtomicBool::new(false));
+        for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM] {
+            signal_hook::flag::register(signal, is_signalled.clone())?;
+        }
+        let is_over = |_| input.is_finished() || is_signalled.load(Ordering::Relaxed);
+        return run(name, TcpListener::bind(address)?, &seeds, state, is_over);
     }
     let is_over = |time| time >= Duration::from_secs(4);
     let (left, right) = (TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?);
@@ -61,6 +69,9 @@ fn run(
     // 1. Load the keys.
     let mut files = state.map(Files::open).transpose()?;
     let mut config = Config::lan(name, address);
+    if let Ok(network) = std::env::var("ALLOW") {
+        config.swim.allowed_networks = Some(vec![network.parse()?]);
+    }
     if let Some(files) = &files {
         config.wire.keyring = files.read_keys()?;
         config.serf.keyring_stored = true;
@@ -96,10 +107,9 @@ fn run(
 
         // Take events and replies first. A command in response to one queues packets, which would otherwise wait for
         // the next timer.
-        while let Some(event) = node.poll_event() {
-            if let Event::Member { kind, member } = event {
-                println!("{name}: {} {}", kind.as_str(), member.name);
-            } else if let (Event::KeyringChanged { .. } | Event::Missed { .. }, Some(files)) = (event, &files) {
+        while let Some((event, origin)) = node.poll_event_with_origin() {
+            print(name, &event, origin);
+            if let (Event::KeyringChanged { .. } | Event::Missed { .. }, Some(files)) = (event, &files) {
                 let stored = files.write_keys(node.keyring()).map_err(|error| error.to_string());
                 let change = node.last_keyring_change();
                 node.keyring_stored(now(), change, stored.as_ref().copied().map_err(String::as_str));
@@ -141,6 +151,17 @@ fn run(
     }
     println!("{name}: {} members", node.members().count());
     Ok(())
+}
+
+fn print(name: &str, event: &Event, origin: Option<EventOrigin>) {
+    let origin = origin.map(|it| format!(" {} {} {}", it.member, it.generation.0, it.number)).unwrap_or_default();
+    if let Event::Member { kind, member } = event {
+        println!("{name}: {} {}", kind.as_str(), member.name);
+    } else if let Event::User { name: event, .. } = event {
+        println!("{name}: user {}{origin}", event.escape_ascii());
+    } else if let Event::Missed { count } = event {
+        println!("{name}: missed {count}{origin}");
+    }
 }
 
 /// The snapshot and the keys. A program in production writes them on another thread, because a disk may stall.
@@ -352,17 +373,27 @@ mod threads {
         stream
     }
 
-    /// The node knows of a crash by a connection that was closed, not reset, and by a port that refuses.
+    /// The node knows of a crash by a connection that was closed, not reset, and by a port that refuses. It must not take
+    /// a shortage on this host for a failure of the peer.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other kinds say nothing about the peer")]
     fn failed(error: &io::Error) -> StreamInput<'static> {
-        StreamInput::Failed(if error.kind() == ErrorKind::ConnectionRefused {
-            StreamFailure::Refused
-        } else if matches!(
-            error.kind(),
-            ErrorKind::ConnectionReset | ErrorKind::ConnectionAborted | ErrorKind::BrokenPipe
-        ) {
-            StreamFailure::Reset
-        } else {
-            StreamFailure::Other
+        // ENFILE and EMFILE, or WSAEMFILE. They have no `ErrorKind`.
+        let too_many_files: &[i32] = if cfg!(windows) { &[10024] } else { &[23, 24] };
+        StreamInput::Failed(match error.kind() {
+            ErrorKind::ConnectionRefused => StreamFailure::Refused,
+            ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable | ErrorKind::NetworkDown => {
+                StreamFailure::Unreachable
+            }
+            ErrorKind::AddrNotAvailable => StreamFailure::NoLocalPort,
+            ErrorKind::TimedOut => StreamFailure::TimedOut,
+            ErrorKind::ConnectionReset
+            | ErrorKind::ConnectionAborted
+            | ErrorKind::BrokenPipe
+            | ErrorKind::NotConnected
+            | ErrorKind::UnexpectedEof
+            | ErrorKind::WriteZero => StreamFailure::Reset,
+            _ if error.raw_os_error().is_some_and(|code| too_many_files.contains(&code)) => StreamFailure::TooManyFiles,
+            _ => StreamFailure::Other,
         })
     }
 
