@@ -243,7 +243,8 @@ fn command_text(command: &Input<'_>) -> String {
         Input::UserEvent { event } => {
             format!("UserEvent {:?} payload={:?}", text(event.name), text(event.payload.unwrap_or_default()))
         }
-        Input::Query { name, payload, .. } => {
+        Input::Fail { to, reason, details } => format!("Fail {to:?} {reason:?} details={:?}", text(details)),
+        Input::Query { name, payload, .. } | Input::QueryWithFailures { name, payload, .. } => {
             format!("Query {:?} payload={:?}", text(name), text(payload.map_or(&[], |payload| payload)))
         }
         Input::Respond { to, payload } => format!("Respond {to:?} payload={:?}", text(payload)),
