@@ -15,10 +15,11 @@
 mod invalidation;
 mod signals;
 
+use core::time::Duration;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
-use swim_tokio::{Cluster, Member, Options, Ring};
+use swim_tokio::{Cluster, Event, Options, Ring};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -32,7 +33,6 @@ async fn main() -> Result<(), Box<dyn core::error::Error>> {
     let clients = TcpListener::bind(clients).await?;
     println!("clients at {}", clients.local_addr()?);
     let mut options = Options::lan(name.as_str(), address.parse()?);
-    options.config.tags.insert("clients", clients.local_addr()?.port().to_string());
     options.seeds = seeds.to_vec();
     let cluster = Cluster::start(options).await?;
     println!("members at {}", cluster.bound_address());
@@ -45,7 +45,7 @@ async fn main() -> Result<(), Box<dyn core::error::Error>> {
                 Ok((client, _)) => drop(tokio::spawn(answer(cache.clone(), client))),
                 Err(error) => {
                     eprintln!("cannot accept clients: {error}");
-                    tokio::time::sleep(core::time::Duration::from_secs(1)).await;
+                    tokio::time::sleep(Duration::from_secs(1)).await;
                 }
             }
         }
@@ -70,7 +70,7 @@ impl Cache {
     }
 }
 
-/// Removes the values that are invalid. When the members change, builds a new ring, and also removes the values whose
+/// Answers the other members, and removes the values that are invalid. When the members change, builds a new ring, and also removes the values whose
 /// keys now belong to other members.
 async fn follow(cache: Arc<Cache>) {
     let (mut events, mut members) = (cache.cluster.events(), cache.cluster.watch());
@@ -79,6 +79,12 @@ async fn follow(cache: Arc<Cache>) {
             biased;
             Some(event) = events.next() => {
                 invalidation::invalidate(&mut cache.state.lock().expect("no panic").1, &event);
+                if let Event::Query { id, name, payload, .. } = event
+                    && name == "cache"
+                    && let Err(error) = cache.cluster.respond(id, look_up(&cache, &String::from_utf8_lossy(&payload)))
+                {
+                    let _too_late = cache.cluster.fail(id, &error.to_string(), "");
+                }
             }
             true = members.changed() => {
                 let (ring, values) = &mut *cache.state.lock().expect("no panic");
@@ -96,19 +102,16 @@ async fn answer(cache: Arc<Cache>, client: TcpStream) -> std::io::Result<()> {
     let (questions, mut answers) = client.into_split();
     let mut questions = BufReader::new(questions).lines();
     while let Some(question) = questions.next_line().await? {
-        // A request that begins with `here` was forwarded by another member. It is not forwarded again, so that no
-        // request goes round in circles.
-        let (question, is_forwarded) = match question.strip_prefix("here ") {
-            Some(question) => (question, true),
-            None => (&*question, false),
-        };
         let key = question.split(' ').nth(1).unwrap_or_default();
         let owner = cache.state.lock().expect("no panic").0.owner(key).cloned();
         let answer = match owner {
-            Some(owner) if !is_forwarded && owner.name != *cache.own => {
-                forward(&owner, question).await.unwrap_or_else(|error| format!("error: {}: {error}", owner.name))
+            Some(owner) if owner.name != *cache.own => {
+                match cache.cluster.request(&owner.name, "cache", &question, Duration::from_secs(5)).await {
+                    Ok(answer) => String::from_utf8_lossy_owned(answer.into()),
+                    Err(error) => format!("error: {}: {error}", owner.name),
+                }
             }
-            Some(_) | None => look_up(&cache, question),
+            Some(_) | None => look_up(&cache, &question),
         };
         answers.write_all(format!("{answer}\n").as_bytes()).await?;
     }
@@ -131,11 +134,4 @@ fn look_up(cache: &Cache, question: &str) -> String {
         },
         _ => "error: get KEY, set KEY VALUE or del KEY".into(),
     }
-}
-
-async fn forward(owner: &Member, question: &str) -> std::io::Result<String> {
-    let port = owner.tag("clients").and_then(|port| port.parse().ok()).unwrap_or_default();
-    let mut owner = BufReader::new(TcpStream::connect((owner.address.ip(), port)).await?);
-    owner.write_all(format!("here {question}\n").as_bytes()).await?;
-    Ok(owner.lines().next_line().await?.unwrap_or_default())
 }

@@ -52,7 +52,7 @@ async fn measure(kind: &str, size: usize, time: Duration) -> Result<()> {
     let (name, query) = (owner.local().name, Query { name: b"get", payload: Some(b"key"), ..Query::default() });
     let (before, began) = (packets(), Instant::now());
     let (rate, requests, unanswered) = match kind {
-        "named" => in_turn(asker, Query { filter_nodes: &[name.as_bytes()], ..query }, 1, time).await?,
+        "named" => named(asker, name.as_bytes(), time).await?,
         "broadcast" => in_turn(asker, query, size, time).await?,
         _ => paced(asker, Query { filter_tags: &[("role", "^owner$")], timeout: Some(TIMEOUT), ..query }, time).await?,
     };
@@ -66,6 +66,16 @@ async fn measure(kind: &str, size: usize, time: Duration) -> Result<()> {
 
 /// The answered requests a second, the number of requests, and the number of those without an answer.
 type Outcome = (f64, f64, f64);
+
+/// Sends each request when the previous one has been answered.
+async fn named(asker: &Cluster, to: &[u8], time: Duration) -> Result<Outcome> {
+    let (began, mut requests) = (Instant::now(), 0.0);
+    while began.elapsed() < time {
+        asker.request(to, "get", "key", TIMEOUT).await?;
+        requests += 1.0;
+    }
+    Ok((requests / began.elapsed().as_secs_f64(), requests, 0.0))
+}
 
 /// Sends each query when the previous one has this number of `answers`.
 async fn in_turn(asker: &Cluster, query: Query<'_>, answers: usize, time: Duration) -> Result<Outcome> {

@@ -38,7 +38,7 @@ impl<R: Runtime> Feed<R> {
 
     /// As [`Cluster::events`](crate::Cluster::events).
     pub fn events(&self) -> Events {
-        Events(self.inbox.subscribe(Instant::ZERO, |inbox| inbox.subscribe_reader(false)))
+        Events::new(self.inbox.subscribe(Instant::ZERO, |inbox| inbox.subscribe_reader(false)), || None)
     }
 
     /// Changes the list of the watches.

@@ -8,6 +8,7 @@
 mod basics;
 pub(crate) mod synced;
 
+pub(crate) mod request;
 pub(crate) mod run_until;
 
 pub(crate) mod cluster;

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
 use swim_core::Key;
-use swim_driver::{Cluster, KeysError, Query, QueryAnswer};
+use swim_driver::{Cluster, KeysError, Query};
 use swim_sim::{Simulated, ms, secs};
 
 use crate::durable::{Scene, story};
@@ -17,10 +17,12 @@ async fn launch_with_key(scene: &Scene<'_>, name: &str, seeds: &[&str]) -> Clust
     Cluster::start_on(scene.sim.runtime(name), options).await.unwrap()
 }
 
-/// Whether a query that selects nobody is told that all have answered.
+/// Whether a query that selects nobody ends before its deadline.
 async fn speaks_for_all(cluster: &Cluster<Simulated>) -> bool {
     let query = Query { name: b"q", filter_tags: &[("role", "none")], timeout: Some(secs(1)), ..Query::default() };
-    cluster.query(query).unwrap().until_all_answered().next().await == Some(QueryAnswer::AllAnswered)
+    let began = cluster.now();
+    assert_eq!(cluster.query(query).unwrap().until_all_answered().next().await, None);
+    cluster.now() - began < secs(1)
 }
 
 #[test]

@@ -141,11 +141,11 @@ fn track(net: &mut TestNet, query: Query<'_>) -> CommandId {
     command
 }
 
-/// The number of replies before `AllAnswered`, which must not come twice.
-fn completion(net: &TestNet, command: CommandId) -> Option<usize> {
+/// The number of replies before the outcome, which must not come twice, and whether that is `AllAnswered`.
+fn completion(net: &TestNet, command: CommandId) -> Option<(usize, bool)> {
     let replies = net.replies("n1", command);
-    let mut places = (0..replies.len()).filter(|place| replies[*place].1 == Reply::AllAnswered);
-    places.next().inspect(|_| assert_eq!(places.next(), None))
+    let mut places = (0..replies.len()).filter(|at| [Reply::AllAnswered, Reply::Unanswered].contains(&replies[*at].1));
+    places.next().inspect(|_| assert_eq!(places.next(), None)).map(|at| (at, replies[at].1 == Reply::AllAnswered))
 }
 
 /// The asker learns that the members that match the filters have acked and answered, long before the deadline.
@@ -169,7 +169,8 @@ fn the_asker_learns_that_all_have_answered() {
         for (query, replies) in table {
             let command = track(&mut net, query);
             net.run_for(if codec == Codec::Native { ms(20) } else { secs(2) });
-            assert_eq!(completion(&net, command), Some(replies), "{query:?} {codec:?}");
+            let is_whole = replies > 0 && !query.filter_nodes.contains(&&b"nobody"[..]);
+            assert_eq!(completion(&net, command), Some((replies, is_whole)), "{query:?} {codec:?}");
             net.on("n1", |node, now| node.track_answers(now, command));
             net.run_for(secs(4));
             assert_eq!(net.replies("n1", command).len(), replies + 2, "only the end follows");
@@ -193,5 +194,5 @@ fn only_live_members_are_waited_for() {
     assert_eq!(completion(&net, command), None);
     net.crash("n5");
     net.run_for(secs(60));
-    assert_eq!((completion(&net, unanswered), completion(&net, command)), (None, Some(8)));
+    assert_eq!((completion(&net, unanswered), completion(&net, command)), (None, Some((8, false))));
 }
