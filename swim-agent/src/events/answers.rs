@@ -5,12 +5,14 @@
 
 use core::time::Duration;
 
-use swim_tokio::Cluster;
+use swim_tokio::swim_core::RespondError;
+use swim_tokio::{AnswerError, Cluster};
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::warn;
 
 use crate::events::AgentEvent;
+use crate::events::failures::{Failure, Reporter};
 use crate::events::script::Printed;
 
 /// Sends the answers of an agent. Each answer that waits holds a receiver. The value is whether the agent is about to exit.
@@ -20,8 +22,8 @@ pub(crate) struct Responder(watch::Sender<bool>);
 impl Responder {
     /// If `event` is a query, answers it once the script's output is closed, or after 80 % of the query's time. The
     /// rest of the time is for the way back.
-    pub(super) fn send(&self, cluster: &Cluster, event: &AgentEvent, mut printed: Printed) {
-        let AgentEvent::Query { id, name, received, deadline, .. } = event else { return };
+    pub(super) fn send(&self, cluster: &Cluster, event: AgentEvent, mut printed: Printed, reporter: Reporter) {
+        let AgentEvent::Query { id, name, received, deadline, .. } = &event else { return };
         let patience = patience(cluster.now() - *received, *deadline - cluster.now());
         let (id, name, cluster) = (*id, name.clone(), cluster.clone());
         let mut is_exiting = self.0.subscribe();
@@ -36,6 +38,9 @@ impl Responder {
                 && let Err(error) = cluster.respond(id, &answer)
             {
                 warn!(target: "agent", "Failed to respond to query 'query: {name}': failed to respond to key query: {error}");
+                if let AnswerError::Respond(RespondError::TooLarge { .. }) = error {
+                    reporter.report(&event, Failure { reason: error.to_string(), output: answer });
+                }
             }
         });
     }

@@ -25,6 +25,8 @@ mod discovery;
 mod documented;
 #[cfg(target_os = "linux")]
 mod failed_joins;
+#[cfg(unix)]
+mod failures;
 #[cfg(target_os = "linux")]
 mod faults;
 mod files;

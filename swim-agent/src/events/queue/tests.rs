@@ -79,7 +79,7 @@ fn run_all(queue: &mut Queue) -> Vec<String> {
 #[test]
 fn one_at_a_time_in_order() {
     let (a, b) = (handler("a"), handler("b"));
-    let mut queue = Queue::new(SharedInbox::alone(), SERFS, vec![Arc::clone(&a), Arc::clone(&b)]);
+    let mut queue = Queue::new(SharedInbox::alone(), Reporter::new().0, SERFS, vec![Arc::clone(&a), Arc::clone(&b)]);
     (1..=2).for_each(|n| queue.add(&event(n)));
     assert_eq!(queue.waiting(), 4);
     for (ran, expected) in [(&a, "a1"), (&b, "b1"), (&a, "a2"), (&b, "b2")] {
@@ -93,8 +93,12 @@ fn one_at_a_time_in_order() {
 #[test]
 fn a_slow_one_holds_up_only_itself() {
     let (a, b) = (handler("a"), handler("b"));
-    let mut queue =
-        Queue::new(SharedInbox::alone(), Policy { at_once: 2, ..SERFS }, vec![Arc::clone(&a), Arc::clone(&b)]);
+    let mut queue = Queue::new(
+        SharedInbox::alone(),
+        Reporter::new().0,
+        Policy { at_once: 2, ..SERFS },
+        vec![Arc::clone(&a), Arc::clone(&b)],
+    );
     (1..=3).for_each(|n| queue.add(&event(n)));
     assert_eq!(next(&mut queue).as_deref(), Some("a1"));
     for expected in ["b1", "b2", "b3"] {
@@ -112,7 +116,7 @@ fn a_slow_one_holds_up_only_itself() {
 #[test]
 fn changes_keep_their_place_among_events() {
     use MemberEvent::{Failed, Join};
-    let mut queue = Queue::new(SharedInbox::alone(), SERFS, vec![handler("a")]);
+    let mut queue = Queue::new(SharedInbox::alone(), Reporter::new().0, SERFS, vec![handler("a")]);
     queue.add(&event(1));
     queue.add(&change(Join, &["m"]));
     queue.add(&change(Join, &["l", "n"]));
@@ -137,7 +141,7 @@ fn waiting_changes_are_merged() {
         (&[Failed, Reap, Join, Leave],             "failed,reap,join,leave"),
     ];
     for (changes, expected) in table {
-        let mut queue = Queue::new(SharedInbox::alone(), SERFS, vec![handler("a")]);
+        let mut queue = Queue::new(SharedInbox::alone(), Reporter::new().0, SERFS, vec![handler("a")]);
         changes.iter().for_each(|kind| queue.add(&change(*kind, &["m"])));
         let handled = run_all(&mut queue);
         let kinds: Vec<_> = handled.iter().map(|run| run.split(' ').nth(1).unwrap()).collect();
@@ -148,7 +152,7 @@ fn waiting_changes_are_merged() {
 /// A waiting change is handled with the latest data of its member.
 #[test]
 fn the_latest_data_counts() {
-    let mut queue = Queue::new(SharedInbox::alone(), SERFS, vec![handler("a")]);
+    let mut queue = Queue::new(SharedInbox::alone(), Reporter::new().0, SERFS, vec![handler("a")]);
     for meta in [b"1", b"2"] {
         let mut member = member("m");
         member.meta = (*meta).into();
@@ -164,7 +168,12 @@ fn the_latest_data_counts() {
 fn the_latest_data_counts_for_handlers_of_one_kind() {
     use MemberEvent::{Join, Update};
     for (waiting, other) in [(Join, Update), (Update, Join)] {
-        let mut queue = Queue::new(SharedInbox::alone(), SERFS, vec![handler(&format!("{}=a", waiting.as_str()))]);
+        let mut queue = Queue::new(
+            SharedInbox::alone(),
+            Reporter::new().0,
+            SERFS,
+            vec![handler(&format!("{}=a", waiting.as_str()))],
+        );
         queue.add(&change(waiting, &["m"]));
         let mut latest = member("m");
         latest.meta = (*b"new").into();
@@ -191,7 +200,8 @@ fn changes_cancel_out_across_handlers() {
     for (changes, one, several) in table {
         for (at_once, expected) in [(1, one), (2, several)] {
             let list = [Join, Update, Leave, Failed, Reap].map(|kind| handler(&format!("{}=a", kind.as_str())));
-            let mut queue = Queue::new(SharedInbox::alone(), Policy { at_once, ..SERFS }, list.to_vec());
+            let mut queue =
+                Queue::new(SharedInbox::alone(), Reporter::new().0, Policy { at_once, ..SERFS }, list.to_vec());
             changes.iter().for_each(|kind| queue.add(&change(*kind, &["m"])));
             let handled = run_all(&mut queue);
             let kinds: Vec<_> = handled.iter().map(|run| run.split(' ').nth(1).unwrap()).collect();
@@ -206,7 +216,7 @@ fn a_waiting_update_hides_no_return() {
     use MemberEvent::{Failed, Join, Update};
     let [u, j, f] = ["member-update=u", "member-join=j", "member-failed=f"].map(handler);
     let list = vec![Arc::clone(&u), Arc::clone(&j), Arc::clone(&f)];
-    let mut queue = Queue::new(SharedInbox::alone(), Policy { at_once: 3, ..SERFS }, list);
+    let mut queue = Queue::new(SharedInbox::alone(), Reporter::new().0, Policy { at_once: 3, ..SERFS }, list);
     queue.add(&change(Update, &["m"]));
     assert_eq!(next(&mut queue).as_deref(), Some("u update m")); // keeps running
     queue.add(&change(Join, &["x"]));
@@ -235,6 +245,7 @@ fn scripts_end_up_with_the_real_state() {
     for round in 0..2000 {
         let mut queue = Queue::new(
             SharedInbox::alone(),
+            Reporter::new().0,
             SERFS,
             vec![handler("all"), handler("member-join=add"), handler("member-failed=del")],
         );
@@ -271,7 +282,7 @@ fn scripts_end_up_with_the_real_state() {
 #[test]
 #[ignore = "alone: needs the machine for itself"]
 fn changes_are_queued_quickly_while_many_wait() {
-    let mut queue = Queue::new(SharedInbox::alone(), SERFS, ["a", "b"].map(handler).to_vec());
+    let mut queue = Queue::new(SharedInbox::alone(), Reporter::new().0, SERFS, ["a", "b"].map(handler).to_vec());
     let members: Vec<_> = (0..20_000).map(|n| member(&format!("m{n}"))).collect();
     let start = std::time::Instant::now();
     for _ in 0..2 {
@@ -288,7 +299,7 @@ fn changes_are_queued_quickly_while_many_wait() {
 /// A list of members that would exceed the maximum length is split into several runs.
 #[test]
 fn runs_for_many_members_are_split() {
-    let mut queue = Queue::new(SharedInbox::alone(), SERFS, vec![handler("a")]);
+    let mut queue = Queue::new(SharedInbox::alone(), Reporter::new().0, SERFS, vec![handler("a")]);
     let members = (0..=MEMBERS_MAX).map(|n| member(&format!("m{n}")));
     queue.add_changes(MemberEvent::Join, &members.collect::<Vec<_>>());
     let lens: Vec<_> = run_all(&mut queue).iter().map(|run| run.split(',').count()).collect();
@@ -299,7 +310,7 @@ fn runs_for_many_members_are_split() {
 #[test]
 fn queues_are_bounded_and_the_busy_can_be_skipped() {
     let a = handler("a");
-    let new = |policy| Queue::new(SharedInbox::alone(), policy, vec![Arc::clone(&a)]);
+    let new = |policy| Queue::new(SharedInbox::alone(), Reporter::new().0, policy, vec![Arc::clone(&a)]);
     let mut queue = new(Policy { queue_max: 3, ..SERFS });
     (1..=5).for_each(|n| queue.add(&event(n)));
     queue.add(&change(MemberEvent::Failed, &["m"]));
@@ -327,8 +338,12 @@ fn queues_are_bounded_and_the_busy_can_be_skipped() {
 /// running. If the handler occurs more often than before, the additional ones start without events.
 #[test]
 fn handlers_that_stay_are_known_again() {
-    let mut queue =
-        Queue::new(SharedInbox::alone(), Policy { at_once: 9, ..SERFS }, ["a", "b", "a"].map(handler).to_vec());
+    let mut queue = Queue::new(
+        SharedInbox::alone(),
+        Reporter::new().0,
+        Policy { at_once: 9, ..SERFS },
+        ["a", "b", "a"].map(handler).to_vec(),
+    );
     queue.add(&event(1));
     assert_eq!([next(&mut queue), next(&mut queue)], [Some("a1".into()), Some("b1".into())]);
     queue.add(&event(2));
@@ -356,7 +371,7 @@ fn new_handlers_take_over() {
     ];
     for (before, after, expected) in table {
         let list = |texts: &[&str]| texts.iter().map(|text| handler(text)).collect::<Vec<_>>();
-        let mut queue = Queue::new(SharedInbox::alone(), SERFS, list(before));
+        let mut queue = Queue::new(SharedInbox::alone(), Reporter::new().0, SERFS, list(before));
         queue.add(&event(1));
         next(&mut queue).unwrap();
         queue.running.clear();
@@ -375,7 +390,8 @@ fn new_handlers_take_over() {
 /// A published value that changes again while it waits is handled once. After a reload, it waits for the new handler.
 #[test]
 fn values_wait_once() {
-    let mut queue = Queue::new(SharedInbox::alone(), SERFS, vec![handler("value:cert=x"), handler("user=u")]);
+    let mut queue =
+        Queue::new(SharedInbox::alone(), Reporter::new().0, SERFS, vec![handler("value:cert=x"), handler("user=u")]);
     for (member, key) in [("a", "cert"), ("b", "cert"), ("a", "cert"), ("a", "shards")] {
         queue.add_value(&member.into(), key);
     }
@@ -390,6 +406,7 @@ fn values_wait_once() {
 fn a_full_queue_runs_the_handlers_for_missed() {
     let mut queue = Queue::new(
         SharedInbox::alone(),
+        Reporter::new().0,
         Policy { queue_max: 2, ..SERFS },
         vec![handler("user=a"), handler("missed=b")],
     );
@@ -427,7 +444,7 @@ fn next_round(queue: &mut Queue) -> String {
 
 #[test]
 fn a_waiting_update_hides_no_move() {
-    let mut queue = Queue::new(SharedInbox::alone(), SERFS, vec![handler("a")]);
+    let mut queue = Queue::new(SharedInbox::alone(), Reporter::new().0, SERFS, vec![handler("a")]);
     queue.add_changes(MemberEvent::Update, &at_port(1));
     move_port(&mut queue, 1, 2);
     assert_eq!([(); 4].map(|()| next_round(&mut queue)), ["Update2", "Leave1", "Join2", ""]);
@@ -444,7 +461,8 @@ fn the_join_of_a_move_waits_for_its_leave() {
     ];
     for (meanwhile, expected) in table {
         let list = ["member-join=j", "member-leave=l", "member-failed=f"].map(handler);
-        let mut queue = Queue::new(SharedInbox::alone(), Policy { at_once: 4, ..SERFS }, list.to_vec());
+        let mut queue =
+            Queue::new(SharedInbox::alone(), Reporter::new().0, Policy { at_once: 4, ..SERFS }, list.to_vec());
         move_port(&mut queue, 1, 2);
         assert_eq!(next_round(&mut queue), "Leave1");
         queue.add(&change(MemberEvent::Join, &["other"]));
@@ -458,7 +476,7 @@ fn the_join_of_a_move_waits_for_its_leave() {
 fn two_moves_in_a_row_take_back_the_first_address() {
     for at_once in [1, 4] {
         let list = ["member-join=j", "member-leave=l"].map(handler);
-        let mut queue = Queue::new(SharedInbox::alone(), Policy { at_once, ..SERFS }, list.to_vec());
+        let mut queue = Queue::new(SharedInbox::alone(), Reporter::new().0, Policy { at_once, ..SERFS }, list.to_vec());
         move_port(&mut queue, 1, 2);
         move_port(&mut queue, 2, 3);
         assert_eq!([(); 3].map(|()| next_round(&mut queue)), ["Leave1", "Join3", ""]);

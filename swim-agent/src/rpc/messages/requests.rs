@@ -32,12 +32,16 @@ messages! {
         payload: Option<ByteBuf>,
         /// Whether the query ends as soon as all addressed live members have answered.
         until_answered: bool,
+        /// Whether the client takes records of the type `failure`.
+        failures: bool,
     }
 
     Respond {
         #[serde(rename = "ID")]
         id: u64,
         payload: ByteBuf,
+        /// If it is not empty, it is the reason of a failure, and the payload has the details.
+        failure: String,
     }
 
     /// For `install-key`, `use-key` and `remove-key`.
