@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
-"""Rotates keys, or restarts agents with slow handlers, while hosts come and go at random.
+"""Rotates keys, restarts agents with slow handlers, or sends requests, while hosts come and go at random.
 
     .ci/churn.py rotations SWIM [--count 100] [--seed 1]
     .ci/churn.py departures SWIM --simulator SWIM_LAB [--count 100] [--seed 1]
+    .ci/churn.py requests SWIM --simulator SWIM_LAB [--count 10000] [--seed 1]
 
-`rotations` fails if a host cannot return. `departures` lets `swim-lab judge` apply the rule `kept-list`.
-Needs root or user namespaces. The seed fixes the steps, but not their exact timing.
+`rotations` fails if a host cannot return. The others let `swim-lab judge` apply `kept-list` and `request-once`.
+Needs root or user namespaces, and nft. The seed fixes the steps, but not their exact timing.
 """
 
 import argparse
@@ -26,9 +27,11 @@ from threading import Event
 
 sys.dont_write_bytecode = True
 
+from rig import firewall
 from rig.agent import Agent, new_key
 from rig.cleanup import isolate, scratch
 from rig.history import History, Pid, duration
+from rig.rpc import BlockingRpc, request
 from rig.waiting import PATIENCE, Stuck, block_until
 
 SEEDS = 3
@@ -36,22 +39,24 @@ HOSTS_MAX = 7
 STOPS = (signal.SIGTERM, signal.SIGKILL)
 # It logs each change when it has applied it.
 HANDLER = 'names=$(cut -f1); sleep 0.7; for name in $names; do echo "$(date +%s.%N) $SERF_EVENT $name"; done >>applied'
+WORKER = 'read -r number; echo "$(date +%s.%N) $number" >>runs; echo done'
+REQUEST_TIMEOUT = 2
 STATUSES = {"member-join": "alive", "member-failed": "failed", "member-leave": "left"}
 
 
 class Fleet:
-    """Hosts with a snapshot each. The first ones are the seeds."""
+    """The first hosts are the seeds."""
 
     def __init__(self, program: str, folder: Path) -> None:
         self.program, self.folder, self.numbers = program, folder, count(1)
         self.hosts: list[Agent] = []
 
-    def new_host(self, *flags: str) -> Agent:
+    def new_host(self, *flags: str, has_snapshot: bool = True) -> Agent:
         number = next(self.numbers)
         folder, ip = self.folder / f"m{number}", f"127.0.{number // 250}.{number % 250 + 1}"
         folder.mkdir()
         seeds = [f"-retry-join=127.0.0.{seed + 2}" for seed in range(SEEDS)]
-        all_flags = ["-snapshot=snapshot", *seeds, *flags]
+        all_flags = [*(["-snapshot=snapshot"] if has_snapshot else []), *seeds, *flags]
         return Agent(folder.name, ip, f"{ip}:7373", all_flags, folder=folder, log=folder / "log")
 
     def alive(self, host: Agent) -> set[str]:
@@ -158,12 +163,13 @@ class Chronicle:
         self.history.add({"Due": {"claim": "KeptLists", "bound": duration(0), "limit": duration(1)}}, now)
         self.history.add("Look")
 
-    def write(self, path: Path) -> None:
-        for host in self.fleet.hosts[:SEEDS]:
-            for at, name, status in self.applied(host):
-                process = [it for it in self.processes[host.name] if self.history.starts[it] <= at][-1]
-                self.history.add({"Applied": [process, {"name": name, "status": status}]}, at)
-        self.history.write(path)
+    def process_at(self, host: Agent, at: float) -> Pid:
+        return [it for it in self.processes[host.name] if self.history.starts[it] <= at][-1]
+
+    def judge(self, simulator: str) -> None:
+        self.history.write(path := self.fleet.folder / "history.jsonl")
+        if subprocess.run([simulator, "judge", path], check=False).returncode:
+            raise Stuck("a rule is broken")
 
 
 def departures(fleet: Fleet, options: argparse.Namespace) -> None:
@@ -188,22 +194,76 @@ def departures(fleet: Fleet, options: argparse.Namespace) -> None:
         chronicle.start(host)
         if number % 10 == 9 or number + 1 == options.count:
             chronicle.claim_true_lists()
-    chronicle.write(history := fleet.folder / "history.jsonl")
-    if subprocess.run([options.simulator, "judge", history], check=False).returncode:
-        raise Stuck("a rule is broken")
+    for host in fleet.hosts[:SEEDS]:
+        for at, name, status in chronicle.applied(host):
+            chronicle.history.add({"Applied": [chronicle.process_at(host, at), {"name": name, "status": status}]}, at)
+    chronicle.judge(options.simulator)
+
+
+def send_requests(chronicle: Chronicle, numbers: range) -> Counter[str]:
+    """Asks the workers in turn through the first host, and counts how the requests end."""
+    asker, *workers = chronicle.fleet.hosts
+    rpc = BlockingRpc((str(asker.bind), 7373), PATIENCE)
+    tally: Counter[str] = Counter()
+    for number in numbers:
+        # Some are too long to be sent.
+        payload = f"{number}{' ' * (2000 if number % 100 == 0 else 0)}".encode()
+        query = {"Name": "job", "Payload": payload, "FilterNodes": [workers[number % len(workers)].name]}
+        began = time.time()
+        rpc.socket.sendall(request("query", number, query | {"Timeout": REQUEST_TIMEOUT * 10**9, "UntilAnswered": True}))
+        got = rpc.receive()
+        while not got or not got[0]["Error"] and got[-1].get("Type") != "done":
+            got += rpc.receive()
+        is_sent, is_answered = not got[0]["Error"], any(it.get("Type") == "all-answered" for it in got)
+        entry = {"request": number, "timeout": duration(REQUEST_TIMEOUT), "is_sent": is_sent}
+        chronicle.history.add({"Requested": entry}, began)
+        tally["answered" if is_answered else "unanswered" if is_sent else "not sent"] += 1
+        time.sleep(0.1)
+    return tally
+
+
+def requests(fleet: Fleet, options: argparse.Namespace) -> None:
+    chronicle, random, senders = Chronicle(fleet, options.seed), Random(options.seed), 11
+    for number in range(5):
+        fleet.hosts.append(fleet.new_host(f"-event-handler=query={WORKER}", has_snapshot=number % 2 == 0))
+        chronicle.start(fleet.hosts[-1])
+    fleet.settle("the cluster")
+    firewall.set_on_loopback("meta l4proto udp numgen random mod 100 < 10 drop")
+    loss = {"cause": {"Loss": 10}, "machines": [], "lasts": duration(3600)}
+    chronicle.history.add({"Fault": loss})
+    with ThreadPoolExecutor(senders) as pool:
+        shares = [range(first, options.count + 1, senders) for first in range(1, senders + 1)]
+        sending = [pool.submit(send_requests, chronicle, share) for share in shares]
+        while not all(it.done() for it in sending):
+            time.sleep(random.uniform(1, 5))
+            host, how = random.choice(fleet.hosts[1:]), random.choice((*STOPS, signal.SIGSTOP))
+            if how == signal.SIGSTOP:
+                host.process.signal(how)
+                time.sleep(random.uniform(1, 8))
+                host.process.send_signal(signal.SIGCONT)
+            else:
+                chronicle.stop(host, how)
+                chronicle.start(host)
+        print(dict(sum((it.result() for it in sending), Counter())))
+    time.sleep(10)
+    for host in fleet.hosts[1:]:
+        for at, run in map(str.split, (fleet.folder / host.name / "runs").read_text().splitlines()):
+            chronicle.history.add({"Told": [chronicle.process_at(host, float(at)), {"Query": int(run)}]}, float(at))
+    chronicle.judge(options.simulator)
 
 
 def main() -> None:
-    plays = {"rotations": rotations, "departures": departures}
+    plays = {"rotations": rotations, "departures": departures, "requests": requests}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("play", choices=plays)
     parser.add_argument("agent", type=os.path.abspath)
-    parser.add_argument("--simulator", type=os.path.abspath, help="swim-lab, which judges the departures")
-    parser.add_argument("--count", type=int, default=100, help="the number of rotations or restarts")
+    parser.add_argument("--simulator", type=os.path.abspath, help="swim-lab, which judges the history")
+    parser.add_argument("--count", type=int, help="the number of rotations, restarts or requests")
     parser.add_argument("--seed", type=int, default=1)
     options = parser.parse_args()
-    if options.play == "departures" and not options.simulator:
-        parser.error("the play `departures` needs --simulator")
+    options.count = options.count or (10_000 if options.play == "requests" else 100)
+    if options.play != "rotations" and not options.simulator:
+        parser.error(f"the play `{options.play}` needs --simulator")
     isolate()
     try:
         with scratch("swim-churn-", keep="after a failure") as folder:

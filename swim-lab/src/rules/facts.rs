@@ -28,6 +28,8 @@ pub(super) struct Facts {
     pub(super) disturbances: u32,
     /// The sender and the number of each user event.
     pub(super) origins: BTreeMap<Message, (Pid, u64)>,
+    /// Until when each request may start. `None` if it was not sent, or has run.
+    pub(super) requests: BTreeMap<Message, Option<Duration>>,
     /// When events were refused in this round, and how many of these refusals preceded the last accepted event.
     pub(super) refusals: Vec<Duration>,
     pub(super) refusals_overcome: usize,

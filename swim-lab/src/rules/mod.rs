@@ -40,7 +40,7 @@ pub const RULES: &[&str] = &[
     "no-strays", "true-cause",
     "newest-value", "quick-values", "transfer-ends",
     "event-once", "event-order", "event-or-missed", "event-retained", "true-missed", "no-old-events", "last-event",
-    "quick-events", "quick-catch-up", "query-answered", "query-once",
+    "quick-events", "quick-catch-up", "query-answered", "query-once", "request-once",
     "one-leader", "token-grows", "has-leader", "quick-handover",
     "repair-ends", "idle-again", "budget", "jam-ends",
     "no-panic", "same-run", "parts-agree", "incarnation-rises", "lamport-time-rises", "return-is-newer", "owner-raises",
@@ -166,6 +166,9 @@ impl Judge {
             Entry::Told(process, news) => told(facts, report, process, news),
             Entry::Got { process, consumer, receipt } => events::receive(facts, report, process, consumer, receipt),
             Entry::Applied(process, member) => kept::apply(facts, report, process, member),
+            Entry::Requested { request, timeout, is_sent } => {
+                facts.requests.insert(request, is_sent.then(|| at.saturating_add(timeout)));
+            }
             Entry::Asked(query) => queries::answered(facts, report, query),
             Entry::Leads { process, token, since } => leaders::sight(facts, report, process, token, since),
             Entry::Lists(process, list) => members::sample(facts, report, process, list),
