@@ -1,6 +1,6 @@
 //! Tests that the defaults are safe, and that first tries at a setting work or name their cure.
 
-use crate::support::{Agent, Directory, Running, UNHURRIED, name_serf, reserved, swim};
+use crate::support::{Agent, Directory, UNHURRIED, name_serf, reserved, swim};
 
 #[test]
 fn an_agent_that_has_not_joined_sends_no_event() {
@@ -32,15 +32,6 @@ fn a_filter_for_inequality_is_refused() {
         assert!(said.code == Some(1) && (said.stdout + &said.stderr).contains("there is no '!='"), "{name}");
     }
     assert_eq!(agent.serf("members", &["-tag", "state!=draining"]).code, Some(0));
-}
-
-#[test]
-fn a_damaged_values_file_stops_the_start() {
-    let directory = Directory::new("damaged-values");
-    let (snapshot, values) = (directory.write("snapshot", ""), directory.write("snapshot.values", "{\"swim_val"));
-    let mut agent = Running::start(&["agent", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0", "-snapshot", &snapshot]);
-    assert_eq!(agent.ended(), Some(1));
-    assert!(agent.output.contains(&values), "{}", agent.output);
 }
 
 #[test]

@@ -41,6 +41,11 @@ fn a_directory_of_serfs() {
     }
     let members = agent.swim("members", &["-rpc-auth=sekret"]);
     assert_eq!(members.stdout, "web-1  127.0.0.1:7946  alive  dc=east,role=web,version=7\n");
+    // The agent sends no event until it has joined.
+    let keyring = directory.path().join("other-keyring");
+    fs::copy(directory.path().join("keyring"), &keyring).unwrap();
+    let other = Agent::start("other", &["-wire=serf", "-keyring-file", keyring.to_str().unwrap()]);
+    assert_eq!(agent.swim("join", &["-rpc-auth=sekret", &other.bind.to_string()]).code, Some(0));
     let payload = "x".repeat(550);
     assert_eq!(agent.swim("event", &["-rpc-auth=sekret", "-coalesce=false", "deploy", &payload]).code, Some(0));
     agent.wait_for("[DEBUG] agent: Event 'user' script output: ");

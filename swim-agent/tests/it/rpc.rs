@@ -18,6 +18,7 @@ const DIFFERENCES: &[(&str, usize, Ours, &str)] = &[
     ("get_coordinate",     3, Ours::OtherValues, "the coordinates depend on the measured round-trip times"),
     ("keys_encrypted",     3, Ours::MoreFields,  "our members also say which key they encrypt with"),
     ("auth",               7, Ours::Nothing,     "Serf's agent takes the refused request's body for another request"),
+    ("auth_unconfigured",  3, Ours::Success,     "an agent without a token accepts any, so clients can get theirs first"),
     ("monitor",            3, Ours::Log,         "the line contains the time"),
     ("monitor",            4, Ours::Nothing,     "Serf's agent has logged five refused requests, ours only two"),
     ("monitor",            5, Ours::Nothing,     "the same"),

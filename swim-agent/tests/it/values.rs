@@ -187,14 +187,14 @@ fn a_damaged_default_file_is_never_overwritten() {
     let damaged = intact.replacen(',', "", 1);
     let file = files.write("snapshot.values", &damaged);
     let said = swim(&["validate", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0", &snapshot]);
-    assert!(said.code == Some(0) && said.stderr.contains("could not store values"), "{said:?}");
+    assert!(said.code == Some(0) && said.stderr.contains("the agent would exit"), "{said:?}");
 
-    let agent = Agent::start("a", &[&snapshot]);
-    let said = agent.swim("set", &["maintenance", "over"]);
-    assert!(said.code == Some(1) && said.stdout.contains("Correct or remove the file, and restart"), "{said:?}");
-    assert!(agent.swim("get", &["maintenance"]).stdout.contains("over"));
+    let said = swim(&["agent", "-node=a", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0", &snapshot]);
+    assert!(
+        said.code == Some(1) && said.stdout.contains(&file) && said.stdout.contains("Correct or remove"),
+        "{said:?}"
+    );
     assert_eq!(fs::read_to_string(file).unwrap(), damaged);
-    drop(agent);
 
     files.write("snapshot.values", &intact);
     assert!(Agent::start("a", &[&snapshot]).swim("get", &["maintenance"]).stdout.contains("disk"));
