@@ -309,7 +309,7 @@ fn a_client_that_never_reads(start: Start) {
 #[test]
 #[cfg(unix)]
 fn a_client_that_reads_nothing_gives_way_at_the_limit() {
-    let mut agent = Agent::start_with(crate::support::after("ulimit -n 64"), "127.0.0.1", "a", &[]);
+    let mut agent = Agent::start_with(after("ulimit -n 64"), "127.0.0.1", "a", &[]);
     let mut deaf = Client::shaken(&agent);
     for seq in 1..=500 {
         assert_eq!(deaf.ask("stream", seq, &json!({ "Type": "user" })), Ok(None));

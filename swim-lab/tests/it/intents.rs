@@ -103,29 +103,29 @@ fn orders_that_matter() {
         (&[Alive(1), Join(7), Leave(7)],                     Status::Alive,   7, &[E::Join]),
         (&[Leave(7), Join(7), Alive(1)],                     Status::Leaving, 7, &[E::Join]),
         (&[Join(7), Leave(7), Alive(1)],                     Status::Alive,   7, &[E::Join]),
-        // When SWIM reports that a member is gone, the intents received so far decide whether its status becomes left
+        // When SWIM reports that a member is dead, the intents received so far decide whether its status becomes left
         // or failed. A later leave intent still changes failed to left.
         (&[Alive(1), Leave(7), Gone(1)],                     Status::Left,    7, &[E::Join, E::Leave]),
-        (&[Alive(1), Gone(1), Leave(7)],                     Status::Left,    7, &[E::Join, E::Failed, E::Leave]),
+        (&[Alive(1), Dead(1), Leave(7)],                     Status::Left,    7, &[E::Join, E::Failed, E::Leave]),
         (&[Leave(7), Alive(1), Gone(1)],                     Status::Left,    7, &[E::Join, E::Leave]),
         (&[Alive(1), Join(8), Leave(7), Dead(1)],            Status::Failed,  8, &[E::Join, E::Failed]),
         (&[Alive(1), Leave(7), Join(8), Dead(1)],            Status::Failed,  8, &[E::Join, E::Failed]),
         (&[Alive(1), Leave(7), Dead(1), Join(8)],            Status::Left,    8, &[E::Join, E::Leave]),
         (&[Alive(1), Dead(1), Join(8), Leave(7)],            Status::Failed,  8, &[E::Join, E::Failed]),
-        (&[Alive(1), Gone(1), Leave(7), Leave(7)],           Status::Left,    7, &[E::Join, E::Failed, E::Leave]),
+        (&[Alive(1), Dead(1), Leave(7), Leave(7)],           Status::Left,    7, &[E::Join, E::Failed, E::Leave]),
         // After a member has returned, an intent counts only if its Lamport time is higher than that of all intents
         // received before.
         (&[Alive(1), Leave(7), Gone(1), Alive(2)],           Status::Alive,   7, &[E::Join, E::Leave, E::Join]),
         (&[Alive(1), Leave(7), Gone(1), Alive(2), Leave(7)], Status::Alive,   7, &[E::Join, E::Leave, E::Join]),
         (&[Alive(1), Leave(7), Gone(1), Alive(2), Join(9), Leave(8)],
                                                              Status::Alive,   9, &[E::Join, E::Leave, E::Join]),
-        (&[Alive(1), Gone(1), Alive(2), Leave(7)],           Status::Leaving, 7, &[E::Join, E::Failed, E::Join]),
-        (&[Alive(1), Gone(1), Alive(2), Leave(7), Join(8)],  Status::Alive,   8, &[E::Join, E::Failed, E::Join]),
-        // A member returns and is then reported gone again. If a newer leave intent has arrived since its return, it
+        (&[Alive(1), Dead(1), Alive(2), Leave(7)],           Status::Leaving, 7, &[E::Join, E::Failed, E::Join]),
+        (&[Alive(1), Dead(1), Alive(2), Leave(7), Join(8)],  Status::Alive,   8, &[E::Join, E::Failed, E::Join]),
+        // A member returns and is then reported dead again. If a newer leave intent has arrived since its return, it
         // counts as left, and otherwise as failed.
-        (&[Alive(1), Leave(7), Gone(1), Alive(2), Leave(9), Gone(2)],
+        (&[Alive(1), Leave(7), Gone(1), Alive(2), Leave(9), Dead(2)],
                                                              Status::Left,    9, &[E::Join, E::Leave, E::Join, E::Leave]),
-        (&[Alive(1), Leave(7), Gone(1), Alive(2), Leave(6), Gone(2)],
+        (&[Alive(1), Leave(7), Gone(1), Alive(2), Leave(6), Dead(2)],
                                                              Status::Failed,  7, &[E::Join, E::Leave, E::Join, E::Failed]),
     ];
     for codec in CODECS {

@@ -250,7 +250,7 @@ fn a_key_is_not_used_if_that_would_lock_a_member_out() {
         is_refused(a.keys().use_key(&new).await.unwrap(), "c", "is down");
         is_refused(a.keys().remove(&new).await.unwrap(), "c", "is down");
         let report = a.keys().ignoring_down().use_key(&new).await.unwrap();
-        assert!(report.is_complete() && report.left_behind == ["c".into()], "{report:?}");
+        assert!(report.is_complete() && report.left_behind == ["c"], "{report:?}");
         assert_ne!(all.at("b").keys().keyring()[0], old.id());
     });
 }

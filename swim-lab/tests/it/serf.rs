@@ -41,8 +41,8 @@ fn told(net: &TestNet) -> Vec<MemberEvent> {
     net.member_events("n1", "x").into_iter().map(|(_, kind)| kind).collect()
 }
 
-/// If SWIM reports that a member is dead or has left, its status in Serf's layer changes from alive to failed, or from
-/// leaving to left. If SWIM reports that a failed or left member is alive, the status becomes alive again
+/// If SWIM reports that a member is dead, its status in Serf's layer changes from alive to failed, or from leaving to
+/// left. If SWIM reports it as left, it has left. If SWIM reports that it is alive, the status becomes alive again
 /// (docs/protocol/serf.md 6.2, first table).
 #[test]
 fn departures_are_failures_unless_they_were_announced() {
@@ -52,7 +52,7 @@ fn departures_are_failures_unless_they_were_announced() {
         // The status in Serf's layer before and after the change, and the event that the application gets:
         // before              change in SWIM    after            event
         (Some(Status::Alive),   "dead",          Status::Failed,  Some(Failed)),
-        (Some(Status::Alive),   "left",          Status::Failed,  Some(Failed)),
+        (Some(Status::Alive),   "left",          Status::Left,    Some(Leave)),
         (Some(Status::Leaving), "dead",          Status::Left,    Some(Leave)),
         (Some(Status::Leaving), "left",          Status::Left,    Some(Leave)),
         (Some(Status::Failed),  "alive",         Status::Alive,   Some(Join)),

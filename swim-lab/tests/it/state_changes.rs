@@ -435,7 +435,7 @@ fn suspicion_is_no_event() {
     assert_eq!(net.stats("n1").suspicions, 1);
 }
 
-/// A death causes a single event. So does a leave without a leave intent, which Serf's layer treats as a failure
+/// A death causes a single event. So does a leave without a leave intent
 /// (docs/protocol/swim.md 3.4 step 7, docs/protocol/serf.md 6.2).
 #[test]
 fn a_death_is_told_once() {
@@ -446,7 +446,7 @@ fn a_death_is_told_once() {
             net.tell(&y, "n1", said);
         }
         let told: Vec<_> = net.member_events("n1", "x").into_iter().map(|(_, kind)| kind).collect();
-        assert_eq!(told, [MemberEvent::Join, MemberEvent::Failed]);
+        assert_eq!(told, [MemberEvent::Join, if leave { MemberEvent::Leave } else { MemberEvent::Failed }]);
     }
 }
 

@@ -291,7 +291,7 @@ fn a_full_recording_ends_without_a_member_that_its_journal_has_forgotten() {
 
 #[test]
 fn events_are_played_with_their_origins_and_a_missing_shutdown_is_named() {
-    async fn origins(mut events: swim_driver::Events) -> Vec<swim_core::EventOrigin> {
+    async fn origins(mut events: Events) -> Vec<swim_core::EventOrigin> {
         let mut origins = Vec::new();
         while let Some((_, origin)) = events.next_with_origin().await {
             origins.extend(origin);
