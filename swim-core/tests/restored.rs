@@ -101,7 +101,9 @@ fn each_life_gets_its_messages_and_named_queries_across() {
             vm.note_time_of_day(taken, Duration::ZERO);
             vm.note_time_of_day(woke, now - taken);
             vm.send(woke, b"b", b"hello", Delivery::Datagram).unwrap();
-            vm.query(woke, Query { name: b"get", filter_nodes: &[b"b"], ..Query::default() }).unwrap();
+            // The query must outlast the step to the peer's time.
+            let timeout = Some(Duration::from_secs(60));
+            vm.query(woke, Query { name: b"get", filter_nodes: &[b"b"], timeout, ..Query::default() }).unwrap();
             woke = woke.max(now);
             run(&mut woke, [&mut vm, &mut peer], 20);
             now = woke;

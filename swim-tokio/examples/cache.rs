@@ -1,6 +1,6 @@
 //! A cache that is divided among the members. Each key has one owner. Clients may send a request to any member, which
 //! forwards it to the owner. `del KEY` invalidates a key on all members. The cache is emptied whenever such an
-//! invalidation may have been lost.
+//! invalidation may have been lost. A forwarded line and its answer can each have about 900 bytes.
 //!
 //! In three terminals:
 //!

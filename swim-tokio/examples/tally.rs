@@ -1,5 +1,5 @@
-//! Counts the user events of a cluster exactly, however often a member is killed. Each line on standard input sends
-//! one.
+//! Counts the user events of a cluster exactly, however often a member is stopped or killed. Each line on standard
+//! input sends one.
 //!
 //! In two terminals:
 //!
@@ -12,6 +12,7 @@
 //! `NAME.json`.
 
 mod counting;
+mod signals;
 
 use std::{fs, io};
 
@@ -36,21 +37,26 @@ async fn main() -> Result<(), Box<dyn core::error::Error>> {
     if !seeds.is_empty() {
         cluster.synced().await;
     }
+    let stop = signals::stop()?;
     println!("members at {}", cluster.bound_address());
+    let sender = cluster.clone();
     std::thread::spawn(move || {
         for line in io::stdin().lines().map_while(Result::ok) {
-            let _ = cluster.user_event(line, None, false).inspect_err(|error| eprintln!("not sent: {error}"));
+            let _ = sender.user_event(line, None, false).inspect_err(|error| eprintln!("not sent: {error}"));
         }
-        core::mem::forget(cluster); // The member keeps running.
     });
 
-    while let Some((event, origin)) = events.next_with_origin().await {
-        if tally.apply(&event, origin.as_ref()) {
-            // If this fails, the event stays unread. Also sync the file if it must outlast a power failure.
-            fs::write(&new_file, serde_json::to_vec(&tally)?)?;
-            fs::rename(&new_file, &file)?;
-            println!("{} counted, {} missed", tally.count, tally.missed);
+    let count = async {
+        while let Some((event, origin)) = events.next_with_origin().await {
+            if tally.apply(&event, origin.as_ref()) {
+                // If this fails, the event stays unread. Also sync the file if it must outlast a power failure.
+                fs::write(&new_file, serde_json::to_vec(&tally)?)?;
+                fs::rename(&new_file, &file)?;
+                println!("{} counted, {} missed", tally.count, tally.missed);
+            }
         }
-    }
+        Ok(())
+    };
+    tokio::try_join!(count, async { cluster.run_until(stop).await.map_err(Box::<dyn core::error::Error>::from) })?;
     Ok(())
 }

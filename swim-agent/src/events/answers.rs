@@ -34,12 +34,12 @@ impl Responder {
                 _ = is_exiting.wait_for(|is_exiting| *is_exiting) => {}
             }
             let answer = printed.into_answer();
-            if !answer.is_empty()
-                && let Err(error) = cluster.respond(id, &answer)
-            {
+            if answer.is_empty() {
+                reporter.report(&event, None);
+            } else if let Err(error) = cluster.respond(id, &answer) {
                 warn!(target: "agent", "Failed to respond to query 'query: {name}': failed to respond to key query: {error}");
                 if let AnswerError::Respond(RespondError::TooLarge { .. }) = error {
-                    reporter.report(&event, Failure { reason: error.to_string(), output: answer });
+                    reporter.report(&event, Some(Failure { reason: error.to_string(), output: answer }));
                 }
             }
         });

@@ -1,4 +1,4 @@
-//! Tells the sender of a query when all of its handlers have failed, timed out or been dropped.
+//! Tells the sender of a query when none of its handlers has answered, and one has failed, timed out or been dropped.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,16 +20,16 @@ pub(crate) struct Failure {
     pub(super) output: Vec<u8>,
 }
 
-/// A query, with its name, and the failure of one of its handlers.
-pub(super) type Report = (QueryId, Name, Failure);
+/// A query, with its name, and the failure of one of its handlers. `None` if that has succeeded without output.
+pub(super) type Report = (QueryId, Name, Option<Failure>);
 
 /// Where handlers report their failures. It never calls the member, so it can be used while that is locked.
 #[derive(Clone, Debug)]
 pub(crate) struct Reporter(Sender<Report>);
 
-/// How many handlers have failed for each of the latest queries that have further ones.
+/// For each of the latest queries that have further handlers: how many have not answered, and the last failure.
 #[derive(Debug, Default)]
-pub(super) struct Tally(BTreeMap<QueryId, usize>);
+pub(super) struct Tally(BTreeMap<QueryId, (usize, Option<Failure>)>);
 
 impl Failure {
     pub(super) fn silent(reason: impl Into<String>) -> Self {
@@ -44,7 +44,7 @@ impl Reporter {
     }
 
     /// Does nothing unless the event is a query.
-    pub(super) fn report(&self, event: &AgentEvent, failure: Failure) {
+    pub(super) fn report(&self, event: &AgentEvent, failure: Option<Failure>) {
         if let AgentEvent::Query { id, name, .. } = event {
             self.send((*id, name.clone(), failure));
         }
@@ -53,7 +53,7 @@ impl Reporter {
     /// Like [`report`](Self::report), for an event that a handler does not get.
     pub(super) fn report_drop(&self, entry: &Entry, why: &str) {
         if let Some(Event::Query { id, name, .. }) = entry.other() {
-            self.send((*id, name.clone(), Failure::silent(format!("the handler has not run: {why}"))));
+            self.send((*id, name.clone(), Some(Failure::silent(format!("the handler has not run: {why}")))));
         }
     }
 
@@ -65,20 +65,23 @@ impl Reporter {
 }
 
 impl Tally {
-    /// Sends the failure if it is the last of the `handlers` that match the query.
+    /// Sends a failure after the last of the `handlers` that match the query, unless an RPC client may still answer.
     pub(super) fn add<'a>(
         &mut self,
         cluster: &Cluster,
         handlers: impl Iterator<Item = &'a Arc<Handler>>,
-        (id, name, Failure { reason, output }): Report,
+        (id, name, failure): Report,
     ) {
         if self.0.len() >= REPORTS_MAX {
             self.0.pop_first();
         }
-        let failed = self.0.entry(id).or_default();
-        *failed += 1;
-        if *failed >= handlers.filter(|handler| handler.filter.wants_query(&name)).count() {
-            self.0.remove(&id);
+        let (ended, last) = self.0.entry(id).or_default();
+        *ended += 1;
+        *last = failure.or_else(|| last.take());
+        if *ended >= handlers.filter(|handler| handler.filter.wants_query(&name)).count()
+            && let Some((_, Some(Failure { reason, output }))) = self.0.remove(&id)
+            && !cluster.inbox().streams_query(&name)
+        {
             let _answered_or_expired = cluster.fail(id, &reason, output);
         }
     }

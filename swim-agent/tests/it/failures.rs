@@ -23,6 +23,7 @@ fn each_kind_of_failure_ends_the_query_with_its_reason() {
         "-event-handler=query:long=seq 1000",
         "-event-handler=query:both=exit 1",
         "-event-handler=query:both=exit 2",
+        "-event-handler=query:both=sleep 0.1",
         "-event-handler=query:one=exit 1",
         "-event-handler=query:one=echo done",
     ]);
@@ -38,7 +39,7 @@ fn each_kind_of_failure_ends_the_query_with_its_reason() {
         assert!(said.code == Some(1) && said.stdout.contains(&format!("{end}Total Acks: 1\nTotal Responses: 0")));
     }
     assert_eq!(ask("one").code, Some(0));
-    b.wait_for("exit status 3: no\\x1b\\ndisk full\n");
+    b.wait_for("exit status 3: no\\u{1b}\\ndisk full\n");
 
     let said = a.swim("query", &["-format=json", "-timeout=10m", "-node=b", "both"]);
     let failures = json!({ "b": { "Reason": "exit status 2", "Output": "" } });
@@ -83,6 +84,22 @@ fn clients_send_failures_and_get_them_only_on_request() {
         assert_eq!((&record["Type"], record["Reason"] == "no such job"), (&json!(expected), failures));
         assert_eq!(asker.record().1["Type"], if failures { "done" } else { "all-answered" });
     }
+}
+
+#[test]
+fn a_failed_handler_leaves_the_query_to_a_client() {
+    let (a, mut b) = pair(&["-event-handler=query=exit 1", "-event-handler=query=exit 2"]);
+    let (mut asker, mut worker) = (Client::shaken(&a), Client::shaken(&b));
+    worker.ask("stream", 1, &json!({ "Type": "query:job" })).unwrap();
+    for (seq, name) in [(2, "job"), (3, "other")] {
+        let query = json!({ "Name": name, "FilterNodes": ["b"], "Failures": true, "Timeout": 600_000_000_000_u64 });
+        asker.ask("query", seq, &query).unwrap();
+        b.wait_for("exit status 2");
+    }
+    // The handlers run in order, so they are done with the first query.
+    assert_eq!(asker.record().0, 3);
+    let id = worker.record().1["ID"].clone();
+    assert_eq!(worker.ask("respond", 2, &json!({ "ID": id, "Payload": "x" })), Ok(None));
 }
 
 #[test]

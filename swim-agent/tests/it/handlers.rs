@@ -122,7 +122,8 @@ fn environment_and_input_as_captured() {
         assert_eq!(client.ask("event", seq, &event), Ok(None));
         file_until(&log, ends(runs + seq as usize));
     }
-    assert_eq!(client.ask("query", 4, &json!({ "Name": "hello", "Payload": "payl", "Timeout": 1_000_000 })), Ok(None));
+    let query = json!({ "Name": "hello", "Payload": "payl", "Timeout": 60_000_000_000_u64 });
+    assert_eq!(client.ask("query", 4, &query), Ok(None));
     file_until(&log, ends(runs + 4));
     assert_eq!(auth2.swim("tags", &["-set", "y=2"]).code, Some(0));
     file_until(&log, ends(runs + 5));
@@ -229,13 +230,13 @@ fn answers_to_queries() {
         }
         _ => assert!(silence(asked, name), "{name}"),
     });
-    agent.wait_for("[ERR] agent: Error invoking script 'echo no; exit 3': exit status 3\n");
+    agent.wait_for("[ERR] agent: Error invoking script 'echo no; exit 3': exit status 3: no\n");
     agent.wait_for("[DEBUG] agent: Event 'query' script output: out\nerr\n");
     agent.wait_for(
         "[WARN] agent: Failed to respond to query 'query: twice': failed to respond to key query: response already sent\n",
     );
-    agent.wait_for("[ERR] agent: Error invoking script '/nonexistent/script': exit status 127\n");
-    agent.wait_for("[ERR] agent: Error invoking script 'echo no; kill -9 $$': signal: killed\n");
+    agent.wait_for("[ERR] agent: Error invoking script '/nonexistent/script': exit status 127: ");
+    agent.wait_for("[ERR] agent: Error invoking script 'echo no; kill -9 $$': signal: killed: no\n");
     agent.wait_for(
         "[WARN] agent: Failed to respond to query 'query: large': failed to respond to key query: \
          response exceeds limit of 1024 bytes\n",

@@ -195,6 +195,11 @@ fn a_damaged_default_file_is_never_overwritten() {
         "{said:?}"
     );
     assert_eq!(fs::read_to_string(file).unwrap(), damaged);
+    drop(Agent::start_with(crate::support::name_serf, "127.0.0.1", "a", &[&snapshot]));
+
+    files.write("snapshot.values", "");
+    let said = swim(&["agent", "-node=a", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0", &snapshot]);
+    assert!(said.code == Some(1) && said.stdout.contains("it is empty"), "{said:?}");
 
     files.write("snapshot.values", &intact);
     assert!(Agent::start("a", &[&snapshot]).swim("get", &["maintenance"]).stdout.contains("disk"));

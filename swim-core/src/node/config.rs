@@ -83,6 +83,11 @@ pub struct Config {
     /// unless it advertises a loopback address.
     #[serde(skip)]
     pub trusts_all_hosts: bool,
+    /// For the driver: the node needs no list, whichever address it advertises. It still hears no other hosts, which a
+    /// forwarded port could bring.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub listens_on_loopback: bool,
     /// Maximum number of incoming streams that can be open at the same time. At the limit, a new stream replaces an
     /// idle stream, or a stream from the address with the most streams. In addition, up to the same number of streams
     /// can wait with a complete request.
@@ -122,6 +127,7 @@ impl Config {
             serf: serf::config::Config::default(),
             admission: None,
             trusts_all_hosts: false,
+            listens_on_loopback: false,
             streams_max: 128,
             stream_bytes_max: 64 << 20,
         }

@@ -15,7 +15,8 @@ impl Config {
     #[doc(hidden)]
     pub fn check_closed(&self, ip: IpAddr) -> Result<(), ConfigError> {
         let has_list = self.swim.allowed_networks.iter().flatten().next().is_some();
-        (self.hears_all() || has_list || ip.to_canonical().is_loopback()).ok_or(ConfigError::Open)
+        let is_local = self.listens_on_loopback || ip.to_canonical().is_loopback();
+        (self.hears_all() || has_list || is_local).ok_or(ConfigError::Open)
     }
 
     /// Whether a node with these settings reads what comes from `host`. See
@@ -71,11 +72,12 @@ mod tests {
     fn a_node_that_other_hosts_can_reach_needs_a_key_or_a_list() {
         type Change = fn(&mut Config);
         #[rustfmt::skip]
-        let table: [(_, Change, _); 7] = [
+        let table: [(_, Change, _); 8] = [
             // its address, its settings, and whether it hears loopback, a private and a public host
             ("127.0.0.1:1", |_| {},                                           Some([true, false, false])),
             ("10.0.0.1:1",  |_| {},                                           None),
             ("10.0.0.1:1",  |it| it.swim.allowed_networks = Some(Vec::new()), None),
+            ("10.0.0.1:1",  |it| it.listens_on_loopback = true,               Some([true, false, false])),
             ("10.0.0.1:1",  offer_key,                                        None),
             ("10.0.0.1:1",  allow,                                            Some([true, true, false])),
             ("10.0.0.1:1",  add_key,                                          Some([true; 3])),

@@ -12,8 +12,9 @@ use crate::serf::event::{Event, EventOrigin};
 /// After a restart, the last events can come again. Store this value together with your state, in one write, and each
 /// event counts once.
 ///
-/// Only recent events come again, so the size is bounded: the value keeps 16 ranges of consecutive events for each
-/// sender's name, and 4096 in all. It drops those that were used least recently. A process usually takes one range.
+/// Only recent events come again, so the size is bounded: the value keeps 256 ranges of consecutive events for each
+/// sender's name, and 4096 in all. It drops those that were used least recently. **Insert every event, before you
+/// filter**: a process then takes one range, while each gap begins another.
 ///
 /// ```
 /// use swim_core::{Event, EventOrigin, SeenEvents};
@@ -25,9 +26,8 @@ use crate::serf::event::{Event, EventOrigin};
 /// }
 ///
 /// fn apply(logins: &mut Logins, event: &Event, origin: Option<&EventOrigin>) {
-///     if let Event::User { .. } = event
-///         && logins.seen.insert(event, origin) > 0
-///     {
+///     let is_new = logins.seen.insert(event, origin) > 0;
+///     if is_new && matches!(event, Event::User { name, .. } if **name == *b"login") {
 ///         logins.count += 1;
 ///     }
 /// }
@@ -100,7 +100,7 @@ impl Run {
     }
 }
 
-const RUNS_PER_MEMBER_MAX: usize = 16;
+const RUNS_PER_MEMBER_MAX: usize = 256;
 const RUNS_MAX: usize = 4096;
 
 #[cfg(test)]

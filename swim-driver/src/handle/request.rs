@@ -26,8 +26,8 @@ pub enum RequestError {
         /// The end of what else it has told, such as the output of a handler.
         details: Box<[u8]>,
     },
-    /// The request may have run. The timeout has passed, the receiver has failed, left or restarted, or this member has
-    /// stopped.
+    /// The request may have run, and may still start until its timeout. The timeout has passed, the receiver has failed,
+    /// left or restarted, or this member has stopped.
     #[error("the receiver is gone or silent, and may have run the request")]
     Unanswered,
 }
@@ -37,7 +37,8 @@ impl<R: Runtime> Cluster<R> {
     /// Sends a query to the member `to` alone, and waits at most `timeout` for its answer. The receiver gets an
     /// [`Event::Query`](crate::Event::Query), and calls [`respond`](Self::respond) or [`fail`](Self::fail).
     ///
-    /// The request runs at most once. Lost packets are repeated.
+    /// The request runs at most once. Lost packets are repeated. On Serf's protocol, it travels by gossip like any query,
+    /// and no failure comes back.
     ///
     /// This method is cancel-safe. The first poll sends the request. If the future is dropped after that, the request
     /// may still run until its timeout.

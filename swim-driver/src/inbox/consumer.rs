@@ -19,6 +19,11 @@ pub trait Interest: Debug + Send {
     /// Whether the consumer is meant to get this event.
     fn wants(&self, entry: &Entry) -> bool;
 
+    /// For a stream: whether it gets the queries with this name.
+    fn wants_query(&self, _name: &swim_core::Name) -> bool {
+        false
+    }
+
     /// Whether it leaves out an event that it wants, without a report. Reports are never left out.
     fn skips(&self, _entry: &Entry, _has_waiting: bool) -> bool {
         false

@@ -376,7 +376,7 @@ fn kept_events_beyond_the_limit_are_counted() {
 
 #[test]
 fn many_streams_share_their_room() {
-    for (streams, fit) in [(8, 65_536), (9, 32_768), (520, 1024)] {
+    for (streams, fit) in [(8, 4096), (9, 2048), (520, 1024)] {
         let mut scene = Scene::without_snapshot(0);
         let behind = scene.stream("x!", 1);
         (1..streams).for_each(|_| _ = scene.stream("", 1));

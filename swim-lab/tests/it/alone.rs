@@ -5,6 +5,7 @@ use swim_core::Key;
 use swim_driver::{Cluster, KeysError, Query};
 use swim_sim::{Simulated, ms, secs};
 
+use crate::departed::departures;
 use crate::durable::{Scene, story};
 use crate::readers::take;
 
@@ -60,6 +61,18 @@ fn a_member_without_other_seeds_doubts_for_a_minute() {
 }
 
 #[test]
+fn a_failed_join_counts_for_a_minute() {
+    story(async |scene| {
+        let a = launch_with_key(scene, "a", &[]).await;
+        scene.sim.sleep(secs(100)).await;
+        a.join(&["b"]).await.unwrap_err();
+        assert!(matches!(a.keys().install(&NEW).await, Err(KeysError::Unjoined)));
+        scene.sim.sleep(secs(62)).await;
+        assert!(a.keys().install(&NEW).await.unwrap().is_complete());
+    });
+}
+
+#[test]
 fn a_newcomer_learns_from_the_others_who_is_down() {
     for is_killed in [false, true] {
         story(async |scene| {
@@ -107,8 +120,10 @@ fn a_member_with_the_seeds_of_another_cluster_moves_there_alone() {
         let (a, b) = (scene.start("a", &["a"]).await, scene.start("b", &["a"]).await);
         let (c, _d) = (scene.start("c", &["c"]).await, scene.start("d", &["c"]).await);
         b.run_until(async {}).await.unwrap();
-        let b = scene.start("b", &["c"]).await;
+        let b = scene.launch("b", &["c"]).await;
+        let mut events = b.events();
         scene.sim.sleep(secs(600)).await;
+        assert_eq!(departures(&mut events).await, ["a=failed"]);
         assert_eq!([&a, &b, &c].map(|it| it.watch().members().len()), [1, 3, 3]);
     });
 }

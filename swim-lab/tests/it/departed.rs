@@ -34,7 +34,7 @@ fn listed(cluster: &Cluster<Simulated>) -> String {
 }
 
 /// The failures and leaves that have been reported since the last call.
-async fn departures(events: &mut Events) -> Vec<String> {
+pub(crate) async fn departures(events: &mut Events) -> Vec<String> {
     let mut found = Vec::new();
     while let Some(Some(event)) = poll_once(events.next()).await {
         if let Event::Member { kind: MemberEvent::Failed | MemberEvent::Leave, member } = event {

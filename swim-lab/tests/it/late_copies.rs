@@ -82,7 +82,7 @@ fn nothing_runs_again_on_a_newcomer_or_after_a_restart_without_a_snapshot() {
 }
 
 #[test]
-fn a_query_from_during_a_restart_is_answered() {
+fn a_query_from_during_a_restart_is_answered_unless_it_names_the_member() {
     let named = &[&b"n3"[..]][..];
     for (filter_nodes, restores) in [(&[][..], false), (named, false), (named, true)] {
         let mut net = encrypted(8, 1);
@@ -100,10 +100,8 @@ fn a_query_from_during_a_restart_is_answered() {
         net.join("n3", "n1");
         net.run_for(secs(5));
         let replies = net.replies("n2", query);
-        assert!(
-            replies.iter().any(|(_, reply)| matches!(reply, Reply::Response { .. })),
-            "{filter_nodes:?} {restores}"
-        );
+        let is_answered = replies.iter().any(|(_, reply)| matches!(reply, Reply::Response { .. }));
+        assert_eq!(is_answered, filter_nodes.is_empty(), "{filter_nodes:?} {restores}");
     }
 }
 

@@ -97,7 +97,7 @@ fn each_reader_goes_on_where_it_has_stopped() {
         b.shutdown().await;
         scene.sim.heal();
         let mut b = scene.start("b").await;
-        for expected in [["z", "vwxyz", "yz"], [""; 3]] {
+        for expected in [["z", "uvwxyz", "xyz"], [""; 3]] {
             b = scene.restart(b).await;
             let mut readers = expected.map(|expected| (b.events(), expected));
             for (reader, expected) in &mut readers {
@@ -116,7 +116,7 @@ fn what_nobody_retains_is_reported_to_the_reader_that_lacks_it() {
         let a = scene.restart(a).await;
         let (mut slow, mut quick) = (a.events(), a.events());
         scene.sim.sleep(secs(30)).await;
-        assert_eq!([take(&mut slow, 9).await, take(&mut quick, 9).await], ["[2]", ""]);
+        assert_eq!([take(&mut slow, 9).await, take(&mut quick, 9).await], ["[3]", ""]);
     });
 }
 
@@ -142,8 +142,9 @@ fn a_crash_repeats_and_loses_nothing() {
         let b = scene.start("b").await;
         scene.send(&a, "xy").await;
         let b = scene.restart(b).await;
-        assert_eq!(take(&mut b.events(), 1).await, "x");
-        scene.sim.sleep(ms(1)).await;
+        let mut events = b.events();
+        assert_eq!(take(&mut events, 1).await, "x");
+        events.acknowledge().await;
         scene.sim.crash("b");
         scene.sim.restart("b");
         assert_eq!(take(&mut scene.start("b").await.events(), 9).await, "y");

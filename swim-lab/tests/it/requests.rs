@@ -114,6 +114,23 @@ fn a_request_does_not_start_after_its_timeout() {
 }
 
 #[test]
+fn a_pause_within_the_stall_tolerance_counts_too() {
+    story(async |scene| {
+        let start = async |name| {
+            let mut options = scene.options(name, &["a"]);
+            options.config.swim.stall_tolerance = Some(secs(20));
+            Cluster::start_on(scene.sim.runtime(name), options).await.unwrap()
+        };
+        let (a, b) = (start("a").await, start("b").await);
+        let mut events = b.events();
+        scene.sim.sleep(secs(10)).await;
+        scene.sim.pause("b", secs(5));
+        assert_eq!(a.request("b", "get", "", secs(1)).await, Err(RequestError::Unanswered));
+        assert_eq!(runs(scene, &mut events, secs(20)).await, 0);
+    });
+}
+
+#[test]
 fn a_restarted_member_repeats_no_query_on_the_wire_of_serf() {
     story(async |scene| {
         let start = async |name| {

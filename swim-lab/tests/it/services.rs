@@ -188,7 +188,7 @@ fn a_keyring_file_that_could_not_be_written_is_written_later() {
         let (path, obstacle) = (directory.path().join("keys"), directory.path().join("keys.new"));
         std::fs::create_dir_all(&obstacle).unwrap();
         std::fs::write(&path, r#"["HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8="]"#).unwrap();
-        all.start(&["a"], rng, |options| options.keyring_file = Some(path.clone())).await;
+        all.start(&["a"], rng, |options| (options.keyring_file, options.seeds) = (Some(path.clone()), vec![])).await;
         all.sim.sleep(secs(60)).await;
         let report = all.at("a").keys().install(&[2; 32]).await.unwrap();
         assert_eq!(report.to_string(), "1/1 nodes reported failure");

@@ -13,7 +13,8 @@ fn journal(seconds: u64, failures: &[u64], len_max: usize) -> Vec<u8> {
 
 fn node_with(seconds: u64, failures: &[u64], len_max: usize) -> Traced<()> {
     let (address, mut now) = (([10, 0, 0, 1], 7946).into(), Instant::ZERO);
-    let mut node = Traced::new(Config::lan("a", address), [7; 32], now, ()).unwrap();
+    let config = Config { trusts_all_hosts: true, ..Config::lan("a", address) };
+    let mut node = Traced::new(config, [7; 32], now, ()).unwrap();
     node.keep_journal(now, len_max);
     for second in 0..seconds {
         now = Instant::after_origin(Duration::from_secs(second));
