@@ -59,8 +59,8 @@ impl Pair {
     fn send(&mut self, names: &str, coalesce: bool) {
         for name in names.as_bytes().chunks(1) {
             self.nodes[0].user_event(self.now, UserEvent { name, payload: None, coalesce }).unwrap();
+            self.run(1);
         }
-        self.run(1);
     }
 
     /// The names of at most so many user events of `b`.
