@@ -53,11 +53,11 @@ class Figures(NamedTuple):
 
 
 def build(name: str, source: Path, profile: str) -> Path:
-    """Builds `src/bin/queries.rs` with the library in `source`, and without the other benchmarks' dependencies."""
+    """Builds `src/bin/queries.rs` of `source` with its library, and without the other benchmarks' dependencies."""
     target = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "queries"
     folder = target / name
     folder.mkdir(parents=True, exist_ok=True)
-    program, library = (json.dumps(str(it)) for it in (ROOT / "bench/src/bin/queries.rs", source / "swim-tokio"))
+    program, library = (json.dumps(str(it)) for it in (source / "bench/src/bin/queries.rs", source / "swim-tokio"))
     (folder / "Cargo.toml").write_text(MANIFEST.format(name=name, program=program, library=library))
     shutil.copyfile(source / "Cargo.lock", folder / "Cargo.lock")
     subprocess.run(["cargo", "build", f"--profile={profile}", f"--target-dir={target}"], cwd=folder, check=True)
@@ -193,16 +193,23 @@ def main() -> None:
     print("|---|---|--:|---|--:|--:|--:|")
     with scratch("swim-bench-") as directory:
         bench = Bench(agents, options, directory)
+        peer, ratios = None, []
         if nats and "named" in options.kinds:
-            show("named", "library", "", "NATS", through_nats(libraries["new"], nats, directory, options.seconds))
+            peer = through_nats(libraries["new"], nats, directory, options.seconds)
+            show("named", "library", "", "NATS", peer)
         for kind, size in itertools.product(options.kinds, options.sizes):
             if kind != "named" and size > min(options.sizes):
                 continue
             for name, program in libraries.items():
-                show(kind, "library", size, name, through_library(program, kind, size, options.seconds))
+                figures = through_library(program, kind, size, options.seconds)
+                show(kind, "library", size, name, figures)
+                if peer and (kind, name) == ("named", "new"):
+                    ratios.append(f"{figures.rate / peer.rate:.2f} with {size} members")
             for name in agents:
                 if name != "serf" or (kind == "named" and size <= SERF_SIZE):
                     show(kind, "RPC", size, name, through_rpc(bench, name, kind, size, options.seconds))
+    if ratios:
+        print(f"\nThe rate of `request` as a multiple of NATS: {', '.join(ratios)}. The target is 2.")
 
 
 if __name__ == "__main__":

@@ -2,7 +2,7 @@
 //! this process, on loopback. Prints the answered requests a second, the share of requests without an answer, and the
 //! packets per request. `queries nats PORT SECONDS` prints the first two figures for a `nats-server` on loopback.
 //!
-//! `bench/queries.py` also builds this file against earlier versions, so it uses only `swim-tokio` and `tokio`.
+//! `bench/queries.py` builds this file without the other benchmarks, so it uses only `swim-tokio` and `tokio`.
 
 use core::error::Error;
 use core::time::Duration;
