@@ -41,7 +41,7 @@ STOPS = (signal.SIGTERM, signal.SIGKILL)
 HANDLER = 'names=$(cut -f1); sleep 0.7; for name in $names; do echo "$(date +%s.%N) $SERF_EVENT $name"; done >>applied'
 WORKER = 'read -r number; echo "$(date +%s.%N) $number" >>runs; echo done'
 REQUEST_TIMEOUT = 2
-STATUSES = {"member-join": "alive", "member-failed": "failed", "member-leave": "left"}
+STATUSES = {"member-join": "Alive", "member-failed": "Failed", "member-leave": "Left"}
 
 
 class Fleet:
@@ -151,7 +151,7 @@ class Chronicle:
 
     def kept(self, host: Agent) -> set[str]:
         statuses = {name: status for _, name, status in self.applied(host)}
-        return {name for name, status in statuses.items() if status == "alive"}
+        return {name for name, status in statuses.items() if status == "Alive"}
 
     def claim_true_lists(self) -> None:
         names, deadline = {host.name for host in self.fleet.hosts}, time.monotonic() + 60
@@ -209,8 +209,9 @@ def send_requests(chronicle: Chronicle, numbers: range) -> Counter[str]:
         # Some are too long to be sent.
         payload = f"{number}{' ' * (2000 if number % 100 == 0 else 0)}".encode()
         query = {"Name": "job", "Payload": payload, "FilterNodes": [workers[number % len(workers)].name]}
+        wait = {"Timeout": REQUEST_TIMEOUT * 10**9, "UntilAnswered": True}
         began = time.time()
-        rpc.socket.sendall(request("query", number, query | {"Timeout": REQUEST_TIMEOUT * 10**9, "UntilAnswered": True}))
+        rpc.socket.sendall(request("query", number, query | wait))
         got = rpc.receive()
         while not got or not got[0]["Error"] and got[-1].get("Type") != "done":
             got += rpc.receive()

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from .hosts import Host, Site, shell
+from .hosts import Host, Site
 
 OVERLAY_SUBNET = "10.9.0.0/24"
 
