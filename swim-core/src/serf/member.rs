@@ -118,7 +118,7 @@ pub struct MemberInfo {
 /// let node = Node::new(config, [7; 32], Instant::ZERO)?;
 /// assert_eq!(
 ///     serde_json::to_string(&node.local().to_info())?,
-///     r#"{"name":"web-1","address":"10.0.0.7:7946","status":"alive","tags":{"role":"web"}}"#
+///     r#"{"name":"web-1","address":"127.0.0.1:7946","status":"alive","tags":{"role":"web"}}"#
 /// );
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
