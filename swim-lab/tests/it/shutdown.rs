@@ -253,7 +253,8 @@ fn an_event_that_nobody_can_have_got_is_not_drained() {
                 [("alone", true, true), ("lost", true, false), ("d", false, true), ("e", true, false)]
             {
                 say(&all.at(name), sends.into(), 10);
-                assert!(shutdown(all, name).await < ms(500), "{name}");
+                // A member that has not joined yet waits a second for that.
+                assert!(shutdown(all, name).await < ms(if name == "lost" { 1500 } else { 500 }), "{name}");
                 assert_eq!(all.at(name).is_drained(), is_drained, "{name}");
             }
         });
