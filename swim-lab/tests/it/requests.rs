@@ -114,6 +114,54 @@ fn a_request_does_not_start_after_its_timeout() {
 }
 
 #[test]
+fn a_request_does_not_start_after_a_short_pause_whatever_the_clocks_say() {
+    for seconds in [0, -1, 1, -3600, 3600] {
+        story(async |scene| {
+            let [a, b, _c] = three(scene).await;
+            let mut events = b.events();
+            scene.sim.step_clock("b", seconds);
+            scene.sim.sleep(secs(5)).await;
+            scene.sim.pause("b", ms(700));
+            assert_eq!(a.request("b", "get", "", ms(400)).await, Err(RequestError::Unanswered));
+            assert_eq!(runs(scene, &mut events, secs(5)).await, 0, "{seconds}");
+
+            let answer = async { b.respond(next_query(&mut events).await, "Ada").unwrap() };
+            assert_eq!(*zip(a.request("b", "get", "", ms(400)), answer).await.0.unwrap(), *b"Ada", "{seconds}");
+        });
+    }
+}
+
+#[test]
+fn a_request_does_not_start_on_a_member_that_was_listed_as_failed() {
+    story(async |scene| {
+        let [a, b, _c] = three(scene).await;
+        let (mut events, began) = (b.events(), a.now());
+        scene.sim.pause("b", secs(15));
+        assert_eq!(a.request("b", "get", "", secs(600)).await, Err(RequestError::Unanswered));
+        assert!(a.now() - began < secs(15));
+        assert_eq!(runs(scene, &mut events, secs(60)).await, 0);
+    });
+}
+
+#[test]
+fn a_request_that_is_sent_late_in_a_long_pause_still_runs() {
+    story(async |scene| {
+        let start = async |name| {
+            let mut options = scene.options(name, &["a"]);
+            options.config.swim.stall_tolerance = Some(secs(20));
+            Cluster::start_on(scene.sim.runtime(name), options).await.unwrap()
+        };
+        let (a, b) = (start("a").await, start("b").await);
+        let mut events = b.events();
+        scene.sim.sleep(secs(10)).await;
+        scene.sim.pause("b", secs(6));
+        scene.sim.sleep(secs(5)).await;
+        let answer = async { b.respond(next_query(&mut events).await, "Ada").unwrap() };
+        assert_eq!(*zip(a.request("b", "get", "", secs(3)), answer).await.0.unwrap(), *b"Ada");
+    });
+}
+
+#[test]
 fn a_pause_within_the_stall_tolerance_counts_too() {
     story(async |scene| {
         let start = async |name| {
