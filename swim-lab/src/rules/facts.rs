@@ -203,6 +203,10 @@ impl Facts {
         !self.setting.serf_wire
     }
 
+    pub(super) const fn is_from_serf(&self) -> bool {
+        self.setting.is_from_serf
+    }
+
     /// Whether members retain events for only a moment.
     pub(super) fn is_forgetful(&self) -> bool {
         self.setting.traffic.is_some_and(|traffic| traffic.is_forgetful)
