@@ -214,7 +214,10 @@ fn only_those_meant_answer() {
         for name in net.names() {
             // With the native protocol, the query to `n1` and `n4` is sent only to them.
             let unheard = usize::from(codec == Codec::Native && name != "n1" && name != "n4");
-            assert_eq!(net.stats(&name).queries, (table.len() - unheard) as u64, "{name} has heard the other queries");
+            // The query to `n2`, `n5` and `nobody` is broadcast, so its receivers ask whether `n6` still waits.
+            let asked = if codec == Codec::Native && name == "n6" { 2 } else { 0 };
+            let heard = (table.len() - unheard + asked) as u64;
+            assert_eq!(net.stats(&name).queries, heard, "{name} has heard the other queries");
         }
     }
 }

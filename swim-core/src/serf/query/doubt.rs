@@ -9,10 +9,9 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::order::HeldQuery;
-use super::{Asker, PENDING_MAX, Queries, Query, QueryKey, Return};
+use super::{PENDING_MAX, Queries, Return};
 use crate::cx::Cx;
-use crate::serf::Serf;
-use crate::swim::Swim;
+use crate::ids::Name;
 use crate::time::Instant;
 use crate::wire::serf::{Stamp, waiting};
 
@@ -22,7 +21,7 @@ pub(super) const QUERY: &[u8] = b"_serf_waiting";
 /// The received requests whose senders we have asked.
 #[derive(Debug, Default)]
 pub(super) struct Doubts {
-    /// By the number in [`Asker::Doubt`].
+    /// By the number in [`Asker::Doubt`](super::Asker::Doubt).
     pub(super) requests: BTreeMap<u64, Doubted>,
     last: u64,
 }
@@ -34,6 +33,14 @@ pub(super) struct Doubted {
     query: HeldQuery,
 }
 
+/// What to ask the sender of a request, as a [`QUERY`].
+pub(super) struct Question {
+    pub(super) number: u64,
+    pub(super) to: Name,
+    pub(super) payload: Vec<u8>,
+    pub(super) timeout: Duration,
+}
+
 /// How long a request with this `timeout` has been on its way, by the time of day here and when it was `sent`. `None`
 /// if it is late, or if the clocks differ.
 pub(super) fn short_delay(now: Duration, sent: Duration, timeout: Duration) -> Option<Duration> {
@@ -41,61 +48,37 @@ pub(super) fn short_delay(now: Duration, sent: Duration, timeout: Duration) -> O
 }
 
 impl Queries {
-    /// How long we still wait for the answers to one of our queries.
-    fn time_left(&self, now: Instant, key: QueryKey) -> Duration {
-        let running = self.running.get(&key).filter(|running| !running.is_settled());
-        running.map_or(Duration::ZERO, |running| running.deadline - now)
+    /// Our answer to [`QUERY`]: how long we still wait for the answers to one of our queries.
+    pub(super) fn waiting_answer(&self, now: Instant, question: &[u8]) -> Vec<u8> {
+        let running = waiting::decode_question(question).and_then(|key| self.running.get(&key));
+        let left = running.filter(|running| !running.is_settled()).map(|running| running.deadline - now);
+        waiting::encode_answer(left.unwrap_or_default())
     }
 }
 
-impl Serf {
-    /// Keeps a request until its sender has said that it still waits.
-    pub(super) fn doubt(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, stamp: Option<Stamp>, query: HeldQuery) {
-        let doubts = &mut self.queries.doubts;
-        if doubts.requests.len() >= PENDING_MAX {
+impl Doubts {
+    /// Keeps a request until its sender has answered the question that this returns. `None` if there is no room.
+    pub(super) fn keep(&mut self, cx: &mut Cx<'_>, stamp: Option<Stamp>, query: HeldQuery) -> Option<Question> {
+        if self.requests.len() >= PENDING_MAX {
             cx.stats.queries_over_limit += 1;
-            return;
+            return None;
         }
-        let Return { ltime, id, deadline, .. } = query.to;
-        let sender = query.to.name.clone();
-        doubts.last += 1;
-        let number = doubts.last;
-        doubts.requests.insert(number, Doubted { asked: cx.now, stamp, query });
-
-        let question = Query {
-            name: QUERY,
-            payload: Some(&waiting::encode_question(ltime, id)),
-            filter_nodes: &[sender.as_bytes()],
-            timeout: Some(ASKED_FOR_MAX.min(deadline - cx.now)),
-            ..Query::default()
-        };
-        if self.ask(cx, swim, &question, Asker::Doubt(number)).is_err() {
-            self.drop_doubted(cx, number);
-        }
+        self.last += 1;
+        let Return { ltime, id, deadline, ref name, .. } = query.to;
+        let (payload, timeout) = (waiting::encode_question(ltime, id), ASKED_FOR_MAX.min(deadline - cx.now));
+        let question = Question { number: self.last, to: name.clone(), payload, timeout };
+        self.requests.insert(self.last, Doubted { asked: cx.now, stamp, query });
+        Some(question)
     }
 
-    /// Our answer to [`QUERY`].
-    pub(super) fn waiting_answer(&self, now: Instant, question: &[u8]) -> Vec<u8> {
-        let left = waiting::decode_question(question).map(|key| self.queries.time_left(now, key));
-        waiting::encode_answer(left.unwrap_or_default())
-    }
-
-    /// Goes on with a request if the `answer` of its sender leaves it any time.
-    pub(super) fn end_doubt(&mut self, cx: &mut Cx<'_>, swim: &mut Swim, number: u64, answer: &[u8]) {
-        let Some(Doubted { asked, stamp, mut query }) = self.queries.doubts.requests.remove(&number) else { return };
+    /// Ends a doubt. Returns the request if the `answer` of its sender, which may be empty, leaves it any time.
+    pub(super) fn end(&mut self, cx: &mut Cx<'_>, number: u64, answer: &[u8]) -> Option<(Option<Stamp>, HeldQuery)> {
+        let Doubted { asked, stamp, mut query } = self.requests.remove(&number)?;
         // The sender has answered after we asked, so this is never later than its own deadline.
-        let left = waiting::decode_answer(answer).unwrap_or_default();
-        query.to.deadline = query.to.deadline.min(asked + left);
-        if query.to.deadline > cx.now {
-            self.pass_on(cx, swim, stamp, query);
-        } else {
-            cx.stats.queries_old += 1;
-        }
-    }
-
-    /// Gives a request up if its sender has not answered.
-    pub(super) fn drop_doubted(&mut self, cx: &mut Cx<'_>, number: u64) {
-        cx.stats.queries_old += u64::from(self.queries.doubts.requests.remove(&number).is_some());
+        query.to.deadline = query.to.deadline.min(asked + waiting::decode_answer(answer).unwrap_or_default());
+        let is_wanted = query.to.deadline > cx.now;
+        cx.stats.queries_old += u64::from(!is_wanted);
+        is_wanted.then_some((stamp, query))
     }
 }
 
