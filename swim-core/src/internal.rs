@@ -1,5 +1,6 @@
 //! What only this project's crates, tests and benchmarks need. These items may change in any release.
 
+pub use crate::election::work::Role;
 pub use crate::ids::sequence_number::SequenceNumber;
 pub use crate::node::standing::{Electorate, Standing, Voter};
 pub use crate::rate::Backoff;

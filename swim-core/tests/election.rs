@@ -6,10 +6,11 @@ mod pair;
 
 use core::assert_matches;
 use core::time::Duration;
+use std::collections::VecDeque;
 
 use pair::{config, node, run};
 use swim_core::serf::snapshot::{Record, Step};
-use swim_core::{Event, Instant, Node};
+use swim_core::{ElectionProblem, Event, Instant, Node};
 
 /// The index of the only leader, and its token.
 fn leader(nodes: &[Node], now: Instant) -> (usize, u64) {
@@ -94,36 +95,81 @@ fn a_driver_that_reports_no_syncs_gets_no_tokens_and_no_delay() {
     assert!(nodes.iter_mut().all(|node| new_tokens(node).is_empty() && !node.has_unstored_token(now)));
 }
 
-#[test]
-fn the_election_goes_on_at_once_when_the_syncs_end_and_a_failure_shows() {
-    for is_stored in [true, false] {
-        let (mut now, mut nodes) = with_snapshots(&[], true);
-        run(&mut now, nodes.each_mut(), 3);
-        assert!(!has_leader(&nodes, now));
-        end_syncs(&mut now, &mut nodes, is_stored);
-        let (index, token) = leader(&nodes, now);
-        assert!(nodes[index].records().any(|record| record == Record::Token { election: b"job".into(), token }));
+/// Runs the nodes for some seconds. Each disk takes the `delay` of its node for one sync after another, and fails at
+/// once if there is none.
+fn run_with_disks(now: &mut Instant, nodes: &mut [Node; 3], delays: [Option<Duration>; 3], seconds: u32) {
+    let mut syncs = [const { VecDeque::<(Instant, u64)>::new() }; 3];
+    for _ in 0..seconds * 20 {
+        *now += Duration::from_millis(50);
+        for ((node, syncs), delay) in nodes.iter_mut().zip(&mut syncs).zip(delays) {
+            node.handle_timeout(*now);
+            for token in new_tokens(node) {
+                let begins = syncs.back().map_or(*now, |(end, _)| *end);
+                syncs.push_back((begins + delay.unwrap_or_default(), token));
+            }
+            while let Some((_, token)) = syncs.pop_front_if(|(end, _)| *end <= *now) {
+                node.token_synced(*now, b"job", token, delay.is_some());
+            }
+        }
+        run(now, nodes.each_mut(), 0);
+    }
+}
 
-        let shows_after = |seconds| nodes[index].has_unstored_token(now + Duration::from_secs(seconds));
-        assert_eq!([0, 299, 300].map(shows_after), [!is_stored, !is_stored, false]);
+const QUICK: Option<Duration> = Some(Duration::ZERO);
+const HANGS: Option<Duration> = Some(Duration::from_hours(1));
+
+#[test]
+fn the_election_goes_on_at_once_when_the_syncs_end() {
+    let (mut now, mut nodes) = with_snapshots(&[], true);
+    run(&mut now, nodes.each_mut(), 3);
+    assert!(!has_leader(&nodes, now));
+    end_syncs(&mut now, &mut nodes, true);
+    let (index, token) = leader(&nodes, now);
+    assert!(nodes[index].records().any(|record| record == Record::Token { election: b"job".into(), token }));
+    assert!(!nodes[index].has_unstored_token(now));
+}
+
+#[test]
+fn a_minority_of_bad_disks_changes_nothing() {
+    for (index, bad) in (0..3).flat_map(|index| [(index, HANGS), (index, None)]) {
+        let (mut now, mut nodes) = with_snapshots(&[], true);
+        let mut delays = [QUICK; 3];
+        delays[index] = bad;
+        run_with_disks(&mut now, &mut nodes, delays, 4);
+        let first = leader(&nodes, now);
+        run_with_disks(&mut now, &mut nodes, delays, 10);
+        assert_eq!(leader(&nodes, now), first);
+        assert!(nodes[index].has_unstored_token(now));
     }
 }
 
 #[test]
-fn hanging_disks_delay_only_the_first_token_and_cost_no_lease() {
-    let (mut now, mut nodes) = with_snapshots(&[], true);
-    run(&mut now, nodes.each_mut(), 4);
-    let first = leader(&nodes, now);
-    for _ in 0..10 {
-        run(&mut now, nodes.each_mut(), 1);
-        assert_eq!(leader(&nodes, now), first);
+fn a_majority_of_bad_disks_stops_the_election_and_all_say_why() {
+    for bad in [HANGS, None] {
+        let (mut now, mut nodes) = with_snapshots(&[], true);
+        run_with_disks(&mut now, &mut nodes, [QUICK, bad, bad], 10);
+        assert!(!has_leader(&nodes, now));
+        for node in &nodes {
+            assert_eq!(node.leadership("job").unwrap().problem(), Some(&ElectionProblem::SlowDisks));
+        }
     }
-    assert!(nodes.iter().all(|node| node.has_unstored_token(now + Duration::from_hours(1))));
+}
 
-    nodes[first.0].resign(now, "job");
-    // This is less than a second after the next candidate has chosen its token.
-    run(&mut now, nodes.each_mut(), 1);
-    assert!(leader(&nodes, now).1 > first.1);
+#[test]
+fn an_election_ends_when_a_full_disk_has_room_again() {
+    let (mut now, mut nodes) = with_snapshots(&[], true);
+    run_with_disks(&mut now, &mut nodes, [None; 3], 10);
+    run_with_disks(&mut now, &mut nodes, [QUICK; 3], 4);
+    assert!(has_leader(&nodes, now));
+}
+
+#[test]
+fn an_election_ends_although_all_disks_are_slow() {
+    for millis in [2500, 8000] {
+        let (mut now, mut nodes) = with_snapshots(&[Record::Token { election: b"job".into(), token: 7 }], true);
+        run_with_disks(&mut now, &mut nodes, [Some(Duration::from_millis(millis)); 3], 4 + millis as u32 * 2 / 1000);
+        assert_eq!(leader(&nodes, now).1, 8, "the first token has lasted");
+    }
 }
 
 #[test]

@@ -2,7 +2,8 @@
 //!
 //! Read `rules.rs` first. `rules/requests.rs` and `rules/backoff.rs` limit its traffic. `participants.rs` finds the
 //! other members that take part, and compares their settings with ours. `storage.rs` keeps the fencing tokens in the
-//! snapshot. This file holds the elections of one node, and connects them to its members, timers and outbox.
+//! snapshot. `work.rs` keeps the commands of two leaders apart. This file holds the elections of one node, and connects
+//! them to its members, timers and outbox.
 //!
 //! `search/` is a test that tries all orders of events in small clusters.
 
@@ -13,6 +14,7 @@ mod search;
 mod storage;
 #[cfg(test)]
 mod tests;
+pub(crate) mod work;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -23,6 +25,7 @@ use crate::cx::Cx;
 use crate::election::participants::ElectionProblem;
 use crate::election::rules::{Election, Send};
 use crate::election::storage::{TokenSync, Tokens};
+use crate::election::work::Role;
 use crate::ids::Name;
 use crate::log::{Escaped, log};
 use crate::rng::{Rng, Stream};
@@ -45,6 +48,8 @@ use crate::wire::election::{Message, decode, encode};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
     lease: Option<(u64, Instant)>,
+    /// Whether the work of all earlier leaders is over.
+    is_free: bool,
     vote: Option<(Name, Instant)>,
     problem: Option<ElectionProblem>,
     time_of_day: Option<TimeOfDay>,
@@ -63,13 +68,19 @@ impl Leadership {
         self.lease.filter(|(_, until)| now < *until)
     }
 
+    /// For the agent: like [`lease`](Self::lease), but only once the work of all earlier leaders is over.
+    #[doc(hidden)]
+    pub fn work_lease(&self, now: Instant) -> Option<(u64, Instant)> {
+        self.lease(now).filter(|_| self.is_free)
+    }
+
     /// Returns the member for which this node is voting. That member is usually the leader, or soon will be. However, a
     /// node that is cut off from the other participants votes for itself and does not win.
     pub fn vote(&self, now: Instant) -> Option<&Name> {
         self.vote.as_ref().filter(|(_, until)| now < *until).map(|(name, _)| name)
     }
 
-    /// Returns the problem with the election's configuration, if this node has detected any. The election continues
+    /// Returns the problem with the election's configuration, if this node has detected any. The node keeps trying
     /// despite the problem.
     pub fn problem(&self) -> Option<&ElectionProblem> {
         self.problem.as_ref()
@@ -96,6 +107,8 @@ pub struct Voter {
     pub is_alive: bool,
     /// The size that it was given, if it has told that.
     pub size: Option<usize>,
+    /// Whether it never becomes a candidate.
+    pub only_votes: bool,
 }
 
 /// The elections in which a node takes part.
@@ -117,6 +130,8 @@ pub(crate) struct Elections {
     pub(crate) syncs_tokens: bool,
     /// When we last warned that a token was not stored.
     unstored_at: Option<Instant>,
+    /// The elections from which we have lately resigned after a term with work, and when.
+    served: BTreeMap<Arc<[u8]>, Instant>,
 }
 
 /// `None` stands for all, so that the names of elections that have ended need not be kept.
@@ -159,6 +174,7 @@ impl Elections {
             tokens: Tokens::default(),
             syncs_tokens: false,
             unstored_at: None,
+            served: BTreeMap::new(),
         }
     }
 
@@ -171,8 +187,15 @@ impl Elections {
         has_changed
     }
 
-    /// Begins to take part in an election, or changes its size.
-    pub(crate) fn enter(&mut self, cx: &mut Cx<'_>, layers @ (swim, serf): Layers<'_>, name: &[u8], size: usize) {
+    /// Begins to take part in an election, or changes its size. The `role` counts only at the beginning.
+    pub(crate) fn enter(
+        &mut self,
+        cx: &mut Cx<'_>,
+        layers @ (swim, serf): Layers<'_>,
+        name: &[u8],
+        size: usize,
+        role: Option<Role>,
+    ) {
         if serf.life() != Life::Alive {
             return;
         }
@@ -181,7 +204,12 @@ impl Elections {
         let own = &cx.roster.slot(swim.local()).name;
         let lease = swim.config().detection_min(size);
         self.by_name.entry(name.into()).or_insert_with(|| {
-            let election = Election::new(own.clone(), self.rng.next_u64() as u32, lease, size, now);
+            let mut election = Election::new(own.clone(), self.rng.next_u64() as u32, lease, size, now);
+            if let Some(role) = role {
+                // The work may have failed here, and may succeed on another host.
+                let yields = self.served.remove(name).is_some_and(|at| now - at < SERVED_KEPT_FOR) && size > 1;
+                election = election.with_role(role, yields);
+            }
             Participation {
                 name: name.into(),
                 election: if self.syncs_tokens { election.with_disk(self.tokens.get(name)) } else { election },
@@ -204,12 +232,16 @@ impl Elections {
     /// Ceases to take part in an election, or in all, and gives the votes back.
     pub(crate) fn resign(&mut self, cx: &mut Cx<'_>, layers: Layers<'_>, only: Option<&[u8]>) {
         self.changed = None;
+        self.served.retain(|_, at| cx.now - *at < SERVED_KEPT_FOR);
         self.by_name.retain(|name, participation| {
             let stays = only.is_some_and(|only| *only != **name);
             if !stays {
                 self.by_due.remove(&(participation.due, name.clone()));
                 participation.election.give_up(cx.now, &mut |to, message| _ = send(cx, layers, to, name, message));
                 participation.log_leader(cx, name);
+                if participation.election.work.has_had_term() {
+                    self.served.insert(name.clone(), cx.now);
+                }
             }
             stays
         });
@@ -238,23 +270,32 @@ impl Elections {
         }
     }
 
-    /// Handles the end of the sync of a token. A failure ends the wait too.
+    /// Tells the others that our work with this token has ended.
+    pub(crate) fn end_work(&mut self, cx: &mut Cx<'_>, layers: Layers<'_>, name: &[u8], token: u64) {
+        let now = cx.now;
+        self.step(cx, layers, name, |election, peers, send| election.end_work(now, token, peers, send));
+    }
+
+    /// Handles the end of the sync of a token.
     pub(crate) fn on_synced(&mut self, cx: &mut Cx<'_>, layers: Layers<'_>, name: &[u8], token: u64, is_stored: bool) {
         let now = cx.now;
         let Some(Participation { election, sync: Some(sync), .. }) = self.by_name.get_mut(name) else { return };
         if !sync.awaits(token) {
             return;
         }
-        sync.on_done(now, election.participants.lease_min(), token);
+        sync.on_done(now, election.participants.lease_min(), token, is_stored);
         if !is_stored {
             warn_of_unstored_token(cx, &mut self.unstored_at, name, "the snapshot cannot be written");
         }
-        self.step(cx, layers, name, |election, _, send| _ = election.note_stored(now, token, send));
+        self.step(cx, layers, name, |election, _, send| {
+            if is_stored {
+                election.note_stored(now, token, send);
+            }
+        });
     }
 
     pub(crate) fn has_unstored_token(&self, now: Instant) -> bool {
-        let is_overdue =
-            |it: &Participation| it.sync.as_ref().and_then(TokenSync::deadline).is_some_and(|at| at <= now);
+        let is_overdue = |it: &Participation| it.sync.as_ref().is_some_and(|sync| sync.is_late(now));
         self.unstored_at.is_some_and(|at| now < at + UNSTORED_SHOWN_FOR || self.by_name.values().any(is_overdue))
     }
 
@@ -279,6 +320,7 @@ impl Elections {
             name: name.clone(),
             is_alive: is_alive(name),
             size: participant.parameters.map(|parameters| parameters.size),
+            only_votes: participant.only_votes(),
         });
         Some(Electorate {
             others: others.collect(),
@@ -330,23 +372,19 @@ impl Elections {
         act(&mut it.election, peers, &mut send);
         it.due = it.election.tick(now, token_min, peers, &mut send);
 
-        let mut is_disk_late = false;
         if let Some(sync) = &mut it.sync {
             let token = it.election.token();
             if sync.ask(now, it.election.participants.lease_min(), token) {
                 self.tokens.write(&it.name, token);
             }
-            match sync.deadline() {
-                Some(deadline) if now < deadline => it.due = it.due.min(deadline),
-                Some(_) => is_disk_late = it.election.note_stored(now, token, &mut send),
-                None => {}
+            it.due = sync.due(now).map_or(it.due, |due| due.min(it.due));
+            if sync.is_late(now) {
+                warn_of_unstored_token(cx, &mut self.unstored_at, name, "the disk is too slow");
             }
         }
-        if is_disk_late {
-            warn_of_unstored_token(cx, &mut self.unstored_at, name, "the disk is too slow");
-        }
 
-        let mistake = it.election.participants.problem(now);
+        let disks = it.election.awaits_disks(now).then_some(ElectionProblem::SlowDisks);
+        let mistake = disks.or_else(|| it.election.participants.problem(now));
         if let Some(problem) = &mistake
             && it.warned.is_none_or(|at| now >= at + WARNING_INTERVAL)
         {
@@ -355,8 +393,11 @@ impl Elections {
         }
         let shortage = it.review_shortage(cx, swim, peers);
 
+        let lease = it.election.leads(now);
+        let free_at = lease.and_then(|(token, _)| it.election.work.free_at(token));
         let leadership = Leadership {
-            lease: it.election.leads(now),
+            lease,
+            is_free: free_at.is_some_and(|at| at <= now),
             vote: it.election.choice(now).map(|(holder, until)| (holder.clone(), until)),
             problem: mistake.or(shortage),
             time_of_day: self.time_of_day,
@@ -365,6 +406,9 @@ impl Elections {
         // Wake when our lease ends at the latest, so that its end is reported.
         if let Some((_, until)) = leadership.lease {
             it.due = it.due.min(until);
+        }
+        if let Some(at) = free_at.filter(|at| now < *at) {
+            it.due = it.due.min(at);
         }
         self.by_due.insert((it.due, it.name.clone()));
         if let Some(names) = &mut self.changed
@@ -445,5 +489,7 @@ fn wake_by(cx: &mut Cx<'_>, due: Instant) {
 
 /// Minimum time between two warnings about an election.
 const WARNING_INTERVAL: Duration = Duration::from_mins(1);
+/// A member that enters an election again within this time after its term lets the others go first.
+const SERVED_KEPT_FOR: Duration = Duration::from_mins(1);
 /// How long an unstored token counts as recent. That is long enough for an alert to fire.
 const UNSTORED_SHOWN_FOR: Duration = Duration::from_mins(5);

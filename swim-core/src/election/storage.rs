@@ -1,7 +1,7 @@
 //! Keeps the fencing tokens in the snapshot, so that they do not fall when members restart.
 //!
 //! `rules.rs` holds back a vote or the lead until its token is stored. [`Tokens`] has the records for that, and
-//! [`TokenSync`] limits the wait, because a bad disk must not stop an election.
+//! [`TokenSync`] follows the disk, to repeat a write that has failed and to warn of one that hangs.
 
 use alloc::borrow::Cow;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -66,29 +66,32 @@ pub(super) struct TokenSync {
     begins: Instant,
     /// The highest token that we have asked the driver to sync.
     asked: u64,
-    /// When the election goes on without the disk. It stays in the past while the disk hangs, so that later tokens do
-    /// not wait at all.
+    /// When the disk counts as slow. It stays in the past while the disk hangs.
     deadline: Option<Instant>,
+    /// When to ask again, if the last sync has failed.
+    retry_at: Option<Instant>,
 }
 
 impl TokenSync {
     pub(super) const fn new(begins: Instant) -> Self {
-        Self { begins, asked: 0, deadline: None }
+        Self { begins, asked: 0, deadline: None, retry_at: None }
     }
 
-    /// Whether this token is new, and so has to be written.
+    /// Whether this token has to be written now.
     pub(super) fn ask(&mut self, now: Instant, lease: Duration, token: u64) -> bool {
-        let is_new = token > self.asked;
-        if is_new {
+        let is_due = token > self.asked || self.retry_at.is_some_and(|at| at <= now);
+        if is_due {
             self.asked = token;
+            self.retry_at = None;
             self.deadline.get_or_insert(now.max(self.begins) + wait_max(lease));
         }
-        is_new
+        is_due
     }
 
     /// Handles the end of a sync. If a later token waits, its sync begins only now.
-    pub(super) fn on_done(&mut self, now: Instant, lease: Duration, token: u64) {
+    pub(super) fn on_done(&mut self, now: Instant, lease: Duration, token: u64, is_stored: bool) {
         self.deadline = (token < self.asked).then(|| now.max(self.begins) + wait_max(lease));
+        self.retry_at = (token == self.asked && !is_stored).then(|| now + lease);
     }
 
     /// Whether we have asked for this token, and have not heard of the latest one yet.
@@ -96,12 +99,16 @@ impl TokenSync {
         self.deadline.is_some() && token <= self.asked
     }
 
-    pub(super) const fn deadline(&self) -> Option<Instant> {
-        self.deadline
+    pub(super) fn is_late(&self, now: Instant) -> bool {
+        self.deadline.is_some_and(|at| at <= now)
+    }
+
+    /// When [`ask`](Self::ask) or [`is_late`](Self::is_late) next has news.
+    pub(super) fn due(&self, now: Instant) -> Option<Instant> {
+        self.retry_at.or(self.deadline.filter(|at| now < *at))
     }
 }
 
-/// The votes that a candidate has gained last for longer than two such waits.
 fn wait_max(lease: Duration) -> Duration {
     lease / 3
 }
@@ -134,20 +141,30 @@ mod tests {
     }
 
     #[test]
+    fn a_failed_write_is_repeated_after_a_lease() {
+        let (lease, at) = (Duration::from_secs(3), |millis| Instant::ZERO + Duration::from_millis(millis));
+        let mut sync = TokenSync::new(at(0));
+        assert!(sync.ask(at(0), lease, 1));
+        sync.on_done(at(10), lease, 1, false);
+        assert_eq!(sync.due(at(10)), Some(at(3010)));
+        assert_eq!([3009, 3010, 3011].map(|millis| sync.ask(at(millis), lease, 1)), [false, true, false]);
+    }
+
+    #[test]
     fn each_sync_gets_a_third_of_the_lease() {
         let (lease, at) = (Duration::from_secs(3), |millis| Instant::ZERO + Duration::from_millis(millis));
         let mut sync = TokenSync::new(at(0));
         assert!(sync.ask(at(0), lease, 1) && !sync.ask(at(0), lease, 1) && sync.ask(at(500), lease, 2));
-        assert_eq!((sync.deadline(), sync.awaits(2), sync.awaits(3)), (Some(at(1000)), true, false));
-        sync.on_done(at(800), lease, 1);
-        assert_eq!(sync.deadline(), Some(at(1800)));
-        sync.on_done(at(900), lease, 2);
-        assert_eq!((sync.deadline(), sync.awaits(2)), (None, false));
+        assert_eq!((sync.deadline, sync.awaits(2), sync.awaits(3)), (Some(at(1000)), true, false));
+        sync.on_done(at(800), lease, 1, true);
+        assert_eq!(sync.deadline, Some(at(1800)));
+        sync.on_done(at(900), lease, 2, true);
+        assert_eq!((sync.deadline, sync.awaits(2)), (None, false));
 
         let mut sync = TokenSync::new(at(3000));
         assert!(sync.ask(at(0), lease, 1) && sync.ask(at(100), lease, 2));
-        assert_eq!(sync.deadline(), Some(at(4000)), "the wait begins when the member may first vote");
-        sync.on_done(at(1800), lease, 1);
-        assert_eq!(sync.deadline(), Some(at(4000)));
+        assert_eq!(sync.deadline, Some(at(4000)), "the wait begins when the member may first vote");
+        sync.on_done(at(1800), lease, 1, true);
+        assert_eq!(sync.deadline, Some(at(4000)));
     }
 }

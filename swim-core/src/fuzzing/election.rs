@@ -133,7 +133,7 @@ impl Run {
         if self.sides & HANGING_DISKS == 0 {
             let token = self.members[index].token();
             self.disks[index] = self.disks[index].max(token);
-            self.call(index, |election, now, _, send| _ = election.note_stored(now, token, send));
+            self.call(index, |election, now, _, send| election.note_stored(now, token, send));
         }
     }
 

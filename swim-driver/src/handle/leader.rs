@@ -1,10 +1,12 @@
 //! The handle of an election. The node runs the protocol.
 
 use core::fmt;
+use core::time::Duration;
 use std::sync::Arc;
 
 use event_listener::listener;
 use futures_lite::future::{or, pending};
+use swim_core::internal::Role;
 use swim_core::{ElectionProblem, Instant, Leadership, Name};
 
 use crate::handle::cluster::Cluster;
@@ -32,7 +34,7 @@ impl<R: Runtime> Cluster<R> {
     /// - Clock rates differ by less than 10 %, and a machine that resumes from suspend has the correct time of day.
     ///   Until its clock is corrected, its member may briefly believe that it still leads.
     ///
-    /// [`Leader::problem`] reports a size of 0, too many or too few participants, and mismatched settings.
+    /// [`Leader::problem`] reports a size of 0, too many or too few participants, mismatched settings, and bad disks.
     ///
     /// When a leader fails, the next leader takes over after slightly more than the stall tolerance: about three
     /// seconds on a LAN. The first election takes about as long, or longer in a cluster of more than 20 000 members.
@@ -79,9 +81,16 @@ impl<R: Runtime> Cluster<R> {
         Ok(self.elect_without_snapshot(name, size))
     }
 
-    /// Like [`elect`](Self::elect), but needs no snapshot. Without one, the fencing token can decrease if most
-    /// participants restart and their clocks go back. Use this method if you do not use the token.
+    /// Like [`elect`](Self::elect), but needs no snapshot. Without one, the fencing token can decrease if a
+    /// participant restarts and the clocks differ. Use this method if you do not use the token.
     pub fn elect_without_snapshot(&self, name: &str, size: usize) -> Leader<R> {
+        self.elect_as(name, size, None)
+    }
+
+    /// For the agent: like [`elect_without_snapshot`](Self::elect_without_snapshot). With a `role`, see
+    /// [`Leader::work_lease`].
+    #[doc(hidden)]
+    pub fn elect_as(&self, name: &str, size: usize, role: Option<Role>) -> Leader<R> {
         let shared = self.shared();
         let leader = Leader::new(shared, name.into());
         shared.call(|node, now| {
@@ -89,7 +98,10 @@ impl<R: Runtime> Cluster<R> {
                 snapshot.prepare_for_tokens();
                 node.sync_tokens(now);
             }
-            node.elect(now, name, size);
+            match role {
+                Some(role) => node.elect_for_work(now, name, size, role),
+                None => node.elect(now, name, size),
+            }
         });
         leader
     }
@@ -143,7 +155,7 @@ impl<R: Runtime> Leader<R> {
     }
 
     /// Returns the current problem with this election's setup, if this member knows of one. The problem is also logged
-    /// as a warning: once if participants are missing, and otherwise once a minute. The election continues regardless.
+    /// as a warning: once if participants are missing, and otherwise once a minute. The member keeps trying regardless.
     ///
     /// A participant with different settings counts until it leaves, is forced to leave, or has been alive without
     /// taking part for ten times the stall tolerance. If it has failed permanently, call [`Cluster::force_leave`].
@@ -172,6 +184,24 @@ impl<R: Runtime> Leader<R> {
     pub async fn deposed(&self) {
         let first = self.token();
         self.until(|token| token.is_none() || token != first).await;
+    }
+
+    /// For the agent: this member's token and the rest of its lease, once the work of all earlier leaders is over.
+    #[doc(hidden)]
+    pub fn work_lease(&self) -> Option<(u64, Duration)> {
+        self.read(|leadership, now| leadership.work_lease(now).map(|(token, until)| (token, until - now)))?
+    }
+
+    /// For the agent: resolves at the first change of the election after this call.
+    #[doc(hidden)]
+    pub fn next_change(&self) -> impl Future<Output = ()> + use<R> {
+        self.changed.listen()
+    }
+
+    /// For the agent: the work with this token has ended, so the next leader need not wait for it.
+    #[doc(hidden)]
+    pub fn end_work(&self, token: u64) {
+        self.shared.call(|node, now| node.end_work(now, &self.election, token));
     }
 
     fn new(shared: &Arc<Shared<R>>, election: Arc<str>) -> Self {

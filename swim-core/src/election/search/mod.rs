@@ -1,4 +1,4 @@
-//! A bounded search through all orders of events in an election of a few members (docs/protocol/elections.md 5).
+//! A bounded search through all orders of events in an election of a few members (docs/protocol/elections.md 6).
 //!
 //! It runs the real rules. Each message that was ever sent may arrive at any later step, any number of times, or never.
 //! A member's timer may fire at any step, or never, and so may its disk finish a sync. After each step:
@@ -35,6 +35,8 @@ struct Scenario {
     /// The members whose monotonic clocks gain a tenth.
     fast: &'static [usize],
     has_disks: bool,
+    /// The members whose syncs hang or fail. On the other disks, a sync may take any time.
+    bad_disks: &'static [usize],
     /// Whether `Seek` and `Here` are sent too. That multiplies the states.
     has_greetings: bool,
 }
@@ -64,6 +66,7 @@ const PLAIN: Scenario = Scenario {
     clocks: Clocks::Unknown,
     fast: &[],
     has_disks: false,
+    bad_disks: &[],
     has_greetings: false,
 };
 
@@ -71,7 +74,7 @@ const RESTARTS: Faults = Faults { restarts: 2, ..NONE };
 const RESIGNATIONS: Faults = Faults { resignations: 2, ..NONE };
 
 /// Each scenario, with the depth of its short search. One more step takes ten to thirty times as long.
-const SCENARIOS: [(Scenario, u8); 12] = [
+const SCENARIOS: [(Scenario, u8); 14] = [
     (PLAIN, 4),
     (Scenario { size: 2, faults: RESIGNATIONS, ..PLAIN }, 6),
     (Scenario { size: 4, has_greetings: true, ..PLAIN }, 3),
@@ -81,6 +84,8 @@ const SCENARIOS: [(Scenario, u8); 12] = [
     (Scenario { faults: Faults { suspends: 1, restarts: 1, ..NONE }, clocks: Clocks::Right, ..PLAIN }, 4),
     (Scenario { fast: &[1, 2], waits: &[460, 920], ..PLAIN }, 4),
     (Scenario { faults: Faults { restarts: 3, ..NONE }, has_disks: true, clocks: Clocks::Wrong, ..PLAIN }, 4),
+    (Scenario { faults: RESTARTS, has_disks: true, bad_disks: &[0], clocks: Clocks::Wrong, ..PLAIN }, 3),
+    (Scenario { faults: RESTARTS, has_disks: true, bad_disks: &[1], clocks: Clocks::Wrong, ..PLAIN }, 3),
     (Scenario { size: 5, faults: Faults { restarts: 1, resignations: 1, ..NONE }, has_disks: true, ..PLAIN }, 3),
     (Scenario { size: 2, surplus: 1, faults: Faults { views: 2, resignations: 1, ..NONE }, ..PLAIN }, 5),
     (Scenario { size: 4, surplus: 1, faults: Faults { views: 4, ..NONE }, ..PLAIN }, 3),

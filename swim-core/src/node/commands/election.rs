@@ -1,6 +1,7 @@
 //! The commands and views of elections.
 
 use crate::election::Leadership;
+use crate::election::work::Role;
 use crate::node::Node;
 use crate::node::input::Input;
 use crate::time::Instant;
@@ -41,7 +42,28 @@ impl Node {
         let input = || Input::Elect { name, size: size as u64 };
         self.enter(now, input, |core| {
             let (mut cx, layers, elections) = core.election_parts(now);
-            elections.enter(&mut cx, layers, name.as_bytes(), size);
+            elections.enter(&mut cx, layers, name.as_bytes(), size, None);
+        });
+    }
+
+    /// For the agent: like [`elect`](Self::elect), for work that needs time to stop. It may run during the
+    /// [`work_lease`](Leadership::work_lease), and for the grace of the `role` afterwards.
+    #[doc(hidden)]
+    pub fn elect_for_work(&mut self, now: Instant, name: &str, size: usize, role: Role) {
+        let input = || Input::ElectForWork { name, size: size as u64, role };
+        self.enter(now, input, |core| {
+            let (mut cx, layers, elections) = core.election_parts(now);
+            elections.enter(&mut cx, layers, name.as_bytes(), size, Some(role));
+        });
+    }
+
+    /// For the agent: the work with this token has ended and will not begin again, so the next leader need not wait.
+    #[doc(hidden)]
+    pub fn end_work(&mut self, now: Instant, name: &str, token: u64) {
+        let input = || Input::EndWork { name, token };
+        self.enter(now, input, |core| {
+            let (mut cx, layers, elections) = core.election_parts(now);
+            elections.end_work(&mut cx, layers, name.as_bytes(), token);
         });
     }
 
@@ -60,9 +82,9 @@ impl Node {
     /// This applies only to elections that the node enters after the call, and only if `serf.snapshot` is set.
     ///
     /// [`poll_record`](Self::poll_record) then also returns a [`Record::Token`] for each new token. Append the record,
-    /// sync the file without blocking the node, and call [`token_synced`](Self::token_synced). The node waits for that
-    /// call before it votes for the token or leads with it. If the call does not come within a third of the stall
-    /// tolerance, the node logs a warning and continues without it.
+    /// sync the file without blocking the node, and call [`token_synced`](Self::token_synced). A candidate leads only
+    /// when a majority has stored its token in this way. If the call does not come within a third of the stall
+    /// tolerance, the node logs a warning.
     ///
     /// [`Record::Token`]: crate::serf::snapshot::Record::Token
     ///
@@ -95,7 +117,8 @@ impl Node {
 
     /// Reports that the driver has finished syncing a token's record. See [`sync_tokens`](Self::sync_tokens).
     ///
-    /// If writing or syncing the record failed, set `is_stored` to false. The node then logs a warning and continues.
+    /// If writing or syncing the record failed, set `is_stored` to false. The node then logs a warning, and returns the
+    /// record again later.
     pub fn token_synced(&mut self, now: Instant, election: &[u8], token: u64, is_stored: bool) {
         let input = || Input::TokenSynced { election, token, is_stored };
         self.enter(now, input, |core| {
@@ -104,7 +127,7 @@ impl Node {
         });
     }
 
-    /// For the driver's alert: whether an election has lately had to go on without the disk, or still does.
+    /// For the driver's alert: whether a token has lately been stored late or not at all, or still waits.
     #[doc(hidden)]
     pub fn has_unstored_token(&self, now: Instant) -> bool {
         self.core.elections.has_unstored_token(now)
