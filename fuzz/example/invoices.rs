@@ -28,7 +28,7 @@ async fn write_invoices<R: Runtime>(cluster: &Cluster<R>, database: &Database) {
         }
         while leader.token() == Some(token) {
             // While the invoice is prepared, another member may take over. Then the database refuses the token.
-            runtime.sleep_until(runtime.now() + secs(1)).await;
+            runtime.sleep(secs(1)).await;
             if database.insert(token, last + 1) {
                 last += 1;
             }

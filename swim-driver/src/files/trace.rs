@@ -371,7 +371,7 @@ impl Trace {
             if !self.write_once(&mut files, &bytes, over) {
                 return;
             }
-            or(asked, runtime.sleep_until(runtime.now() + TRACE_GATHERING)).await;
+            or(asked, runtime.sleep(TRACE_GATHERING)).await;
         }
     }
 

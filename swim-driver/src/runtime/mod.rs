@@ -2,13 +2,20 @@
 
 pub(crate) mod dial;
 pub(crate) mod sockets;
+mod timeout;
 
 use core::future::Future;
 use core::net::{IpAddr, SocketAddr};
+use core::time::Duration;
 use std::io;
 use std::time::{Instant, SystemTime};
 
 use futures_io::{AsyncRead, AsyncWrite};
+
+pub use self::timeout::Timeout;
+
+/// Longer than any process runs, but short enough to be added to a clock's time without overflow.
+pub(crate) const FOREVER: Duration = Duration::from_secs(u32::MAX as u64);
 
 /// An async runtime, which provides sockets, a timer, tasks and name resolution. It is independent of the protocol.
 ///
@@ -154,6 +161,35 @@ pub trait Runtime: Sized + Send + Sync + 'static {
 
     /// Resolves at `deadline` or soon after, or immediately if that time has passed.
     fn sleep_until(&self, deadline: Instant) -> impl Future<Output = ()> + Send;
+
+    /// Resolves when `duration` has passed since this call. In a simulation, that is virtual time.
+    fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send {
+        self.sleep_until(self.now() + duration.min(FOREVER))
+    }
+
+    /// Runs `work` until `duration` has passed since this call. Then drops it, unless it is ready.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error of the kind [`TimedOut`](io::ErrorKind::TimedOut) if the time is up.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use core::time::Duration;
+    /// use swim_driver::Runtime;
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> std::io::Result<()> {
+    /// let runtime = swim_tokio::Tokio::current()?;
+    /// assert_eq!(runtime.timeout(Duration::MAX, async { 7 }).await?, 7);
+    /// assert!(runtime.timeout(Duration::from_millis(1), runtime.sleep(Duration::MAX)).await.is_err());
+    /// # Ok(())
+    /// # }
+    /// ```
+    fn timeout<F: Future>(&self, duration: Duration, work: F) -> Timeout<F, impl Future<Output = ()> + Send> {
+        Timeout { work, end: self.sleep(duration) }
+    }
 
     /// Runs `task` to completion, unless the runtime shuts down first.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static);

@@ -416,7 +416,7 @@ pub(crate) async fn look_up<R: Runtime>(
     let resolving = async { runtime.resolve(host, port).await.map_err(|error: io::Error| error.to_string()) };
     // A resolver may take minutes to give up on its name servers, so limit the time.
     let overdue = async {
-        runtime.sleep_until(runtime.now() + timeout).await;
+        runtime.sleep(timeout).await;
         Err(format!("no answer within {timeout:?}"))
     };
     let addresses = or(resolving, overdue).await.map_err(SeedError::Resolve)?;

@@ -10,10 +10,10 @@ use futures_lite::future::or;
 use swim_core::{Instant, Node, Status};
 use tracing::{debug, warn};
 
-use crate::runtime::Runtime;
+use crate::runtime::{FOREVER, Runtime};
 use crate::state::seed_source::SeedSource;
 use crate::state::seeds::Lookup;
-use crate::state::shared::{FOREVER, Shared};
+use crate::state::shared::Shared;
 use crate::sync::cancel::unless;
 use crate::sync::lock::lock;
 use crate::tasks::address;
