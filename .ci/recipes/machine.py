@@ -20,13 +20,17 @@ case "$*" in
         cp etc/haproxy/haproxy.cfg "loaded.$(date +%s%N)"
         if [ -s haproxy.pid ]; then kill -USR2 "$(cat haproxy.pid)"; sleep 0.2
         else haproxy -W -D -f "$ROOT/etc/haproxy/haproxy.cfg" -p "$ROOT/haproxy.pid"; fi ;;
-    "restart app") echo "$SERF_SELF_NAME" >> ../restarted; if [ -e deadly ]; then kill -9 "$(cat agent.pid)"; fi ;;
+    "restart app")
+        echo "$SERF_SELF_NAME" >> ../restarted
+        kill "$(cat app.pid)"
+        if [ -e deadly ]; then kill -9 "$(cat agent.pid)"; fi ;;
     "is-active --quiet app") test ! -e crashes ;;
     "show -p InvocationID app") if [ -e loops ]; then date +InvocationID=%s; else echo InvocationID=1; fi ;;
     *) exit 1 ;;
 esac
 """
 REPORT = '#!/bin/sh\necho "$1" >> "$ROOT/../reports"\n'
+SCHEDULER = '#!/bin/sh\necho "$ROOT" >> "$ROOT/../schedulers"\nexec sleep 600\n'
 
 
 class Machine:
@@ -39,7 +43,7 @@ class Machine:
             (self.root / folder).mkdir(parents=True)
         programs = self.root / "usr/local/bin"
         (programs / "swim").symlink_to(swim)
-        for name, text in ("systemctl", SYSTEMCTL), ("report", REPORT):
+        for name, text in ("systemctl", SYSTEMCTL), ("report", REPORT), ("scheduler", SCHEDULER):
             (programs / name).write_text(text)
             (programs / name).chmod(0o755)
         (self.root / "etc/hosts").write_text("127.0.0.1 localhost")  # Some tools write no final line feed.
