@@ -102,7 +102,7 @@ impl Settings {
 
     /// Whether a protection could apply, and no source has turned it on.
     fn lacks(&self, protection: Protection) -> bool {
-        let keys = [&*self.encrypt_key, &self.encrypt_file, &self.keyring_file];
+        let keys = [&*self.encrypt_key, &self.encrypt_file, &self.keyring_file, &self.environment_keys];
         match protection {
             Protection::Encryption => keys.iter().all(|key| key.is_empty()) && !tls::is_on(self),
             Protection::Revocation => tls::is_on(self) && self.tls_crl.is_empty(),
@@ -177,7 +177,7 @@ impl<'de> Visitor<'de> for RepeatedKeys {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::file::decode;
+    use crate::config::file::{Values, decode};
 
     #[test]
     fn what_is_refused() {
@@ -207,7 +207,7 @@ mod tests {
             (r#"{"encrypt_key": "", "tls_cert": "c"}"#,      "",                                   false),
         ];
         for (text, expected, also_as_serf) in table {
-            let settings = decode(text.as_bytes(), "f.json".as_ref()).unwrap();
+            let settings = decode(text.as_bytes(), "f.json".as_ref(), Values::Shown).unwrap();
             let error = settings.check_oddities(Conventions::OWN).err();
             assert_eq!(error.is_some(), !expected.is_empty(), "{text}: {error:?}");
             assert!(error.iter().all(|error| error.contains(expected)), "{text}: {error:?}");

@@ -106,7 +106,7 @@ mod tests {
             r#"{"keyring_file": "[\"$\"]"}"#,
             r#"{"tls_key": "-----BEGIN PRIVATE KEY-----\nT9jn"}"#,
         ] {
-            let settings = file::decode(text.replace('$', KEY).as_bytes(), "a.json".as_ref());
+            let settings = file::decode(text.replace('$', KEY).as_bytes(), "a.json".as_ref(), file::Values::Shown);
             let error = settings.and_then(|settings| load(Settings::defaults(), &[], &settings)).unwrap_err();
             assert!(!error.contains("T9jn"), "{error}");
         }

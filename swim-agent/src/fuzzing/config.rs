@@ -54,7 +54,7 @@ pub fn config(bytes: &[u8]) {
 
 /// Leaves out the oddities, which depend on how the settings are written.
 fn decode(bytes: &[u8]) -> Result<Settings, String> {
-    let settings = file::decode(bytes, "fuzzed.json".as_ref())?;
+    let settings = file::decode(bytes, "fuzzed.json".as_ref(), file::Values::Shown)?;
     let texts = settings.check_oddities(Conventions::SERF).unwrap_or_else(|error| vec![error]);
     assert!(!texts.concat().contains(char::is_control), "the messages are plain text");
     Ok(Settings { oddities: Vec::new(), ..settings })

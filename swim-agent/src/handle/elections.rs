@@ -1,17 +1,34 @@
-//! The elections in which the agent takes part, for `swim leader`.
+//! The elections in which the agent takes part, by its settings or for a client such as `swim lead`.
 
+use core::time::Duration;
 use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use swim_tokio::swim_core::internal::{Electorate, Voter};
+use swim_tokio::swim_core::internal::{Electorate, Role, Voter};
 use swim_tokio::swim_core::{Codec, ElectionProblem};
 use swim_tokio::{Cluster, Leader};
 
 use crate::handle::Agent;
 use crate::printable::printable;
 
-/// Each with its size, by name.
+/// By name.
 #[derive(Debug, Default)]
-pub(crate) struct Elections(BTreeMap<String, (usize, Leader)>);
+pub(crate) struct Elections(Mutex<BTreeMap<String, Entry>>);
+
+#[derive(Clone, Debug)]
+struct Entry {
+    size: usize,
+    leader: Leader,
+    /// `None` for an election in the agent's settings.
+    role: Option<Role>,
+}
+
+/// A client's part in an election. The member withdraws when this is dropped.
+pub(crate) struct Seat {
+    pub(crate) name: String,
+    pub(crate) leader: Leader,
+    agent: Arc<Agent>,
+}
 
 /// How an election stands, as far as this agent knows.
 #[derive(Debug)]
@@ -37,24 +54,30 @@ pub(crate) enum Lead {
 pub(crate) fn parse(texts: &[String], warn: impl Fn(&str)) -> Result<BTreeMap<String, usize>, String> {
     let mut sizes = BTreeMap::new();
     for text in texts {
-        let invalid = |why: &str| format!("Invalid election '{}': {why}", printable(text));
-        let (name, size) = text.rsplit_once(':').ok_or_else(|| invalid("write NAME:SIZE, such as cron:3"))?;
-        let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-        if !(1..=NAME_LEN_MAX).contains(&name.len()) || !name.chars().all(is_plain) {
-            return Err(invalid("the name must consist of 1 to 128 letters, digits, dashes, underscores or dots"));
-        }
-        let size = size.parse::<u16>().ok().filter(|size| *size > 0);
-        let size = size.ok_or_else(|| invalid("the size is the number of members that take part, from 1 to 65535"))?;
-        if sizes.insert(name.to_owned(), usize::from(size)).is_some_and(|other| other != usize::from(size)) {
-            return Err(invalid("the same election is also given with another size"));
-        }
-        if size == 2 {
-            warn(&format!(
-                "Warning: the election '{name}' has a size of 2, so there is no leader while either member is down"
-            ));
+        let (name, size) = parse_one(text, &warn)?;
+        if sizes.insert(name, size).is_some_and(|other| other != size) {
+            return Err(format!("Invalid election '{text}': the same election is also given with another size"));
         }
     }
     Ok(sizes)
+}
+
+/// Reads a text such as `cron:3`.
+pub(crate) fn parse_one(text: &str, warn: impl Fn(&str)) -> Result<(String, usize), String> {
+    let invalid = |why: &str| format!("Invalid election '{}': {why}", printable(text));
+    let (name, size) = text.rsplit_once(':').ok_or_else(|| invalid("write NAME:SIZE, such as cron:3"))?;
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    if !(1..=NAME_LEN_MAX).contains(&name.len()) || !name.chars().all(is_plain) {
+        return Err(invalid("the name must consist of 1 to 128 letters, digits, dashes, underscores or dots"));
+    }
+    let size = size.parse::<u16>().ok().filter(|size| *size > 0);
+    let size = size.ok_or_else(|| invalid("the size is the number of members that take part, from 1 to 65535"))?;
+    if size == 2 {
+        warn(&format!(
+            "Warning: the election '{name}' has a size of 2, so there is no leader while either member is down"
+        ));
+    }
+    Ok((name.to_owned(), size.into()))
 }
 
 /// Refuses elections without a place for their fencing tokens, except in a trial with `-dev`.
@@ -73,49 +96,116 @@ impl Elections {
         let enter = |(name, size): (String, usize)| {
             // `check_snapshot` has made the exception for `-dev`.
             let leader = cluster.elect_without_snapshot(&name, size);
-            (name, (size, leader))
+            (name, Entry { size, leader, role: None })
         };
-        Self(sizes.into_iter().map(enter).collect())
+        Self(Mutex::new(sizes.into_iter().map(enter).collect()))
+    }
+
+    /// Lets the next leader start at once, because a client's work with this token has ended.
+    pub(crate) fn end_work(&self, name: &str, token: u64) {
+        self.lock().get(name).inspect(|entry| entry.leader.end_work(token));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Seat {
+    /// The token and the rest of the lease, or why the client's work must not run.
+    pub(crate) fn lease(&self) -> Result<(u64, Duration), String> {
+        if let Some(lease) = self.leader.work_lease() {
+            return Ok(lease);
+        }
+        Err(match self.agent.election(&self.name)?.lead {
+            Lead::Local(_) => "this member is next, but an earlier leader's command may still be stopping".to_owned(),
+            Lead::Other(name) => format!("{name} leads"),
+            Lead::Nobody(reason) => reason,
+        })
+    }
+}
+
+impl Drop for Seat {
+    fn drop(&mut self) {
+        self.agent.elections.lock().remove(&self.name);
     }
 }
 
 impl Agent {
+    /// Enters an election for a client. `None` while another client takes part in it.
+    pub(crate) fn take_seat(self: &Arc<Self>, name: &str, size: u64, role: Role) -> Result<Option<Seat>, String> {
+        let (name, size) = parse_one(&format!("{name}:{size}"), |_| {})?;
+        let config = self.cluster.config();
+        if role.grace > GRACE_MAX {
+            return Err("the grace must not exceed 1h".to_owned());
+        }
+        if !config.serf.snapshot && !self.is_dev {
+            return Err("the agent needs a snapshot for the fencing tokens. Start it with -snapshot".to_owned());
+        }
+        if config.wire.codec == Codec::Serf {
+            return Err("the agent needs the native protocol, because Serf's has no elections; see 'swim wire'".into());
+        }
+        let mut elections = self.elections.lock();
+        match elections.get(&name) {
+            Some(Entry { role: None, .. }) => {
+                Err(format!("the agent's settings have the election '{name}'. Remove it there, or choose another name"))
+            }
+            Some(_) => Ok(None),
+            None => {
+                let leader = self.cluster.elect_as(&name, size, Some(role));
+                elections.insert(name.clone(), Entry { size, leader: leader.clone(), role: Some(role) });
+                Ok(Some(Seat { name, leader, agent: Arc::clone(self) }))
+            }
+        }
+    }
+
     /// Fails if the agent does not take part in this election.
     pub(crate) fn election(&self, name: &str) -> Result<Election, String> {
-        let Some((size, handle)) = self.elections.0.get(name) else {
+        let Some(Entry { size, leader: handle, role }) = self.elections.lock().get(name).cloned() else {
             return Err(format!(
                 "this agent does not take part in the election '{}'; start it with -election",
                 printable(name)
             ));
         };
-        let Electorate { others: mut voters, majority, leader } = self.cluster.electorate(name).unwrap_or_default();
+        let electorate = self.cluster.electorate(name);
+        let has_withdrawn = electorate.is_none();
+        let Electorate { others: mut voters, majority, leader } = electorate.unwrap_or_default();
         let other_leader = leader.filter(|leader| voters.iter().any(|voter| voter.name == *leader && voter.is_alive));
-        voters.push(Voter { name: self.cluster.local().name, is_alive: true, size: Some(*size) });
+        let only_votes = role.is_some_and(|role| role.only_votes);
+        voters.push(Voter { name: self.cluster.local().name, is_alive: true, size: Some(size), only_votes });
         voters.sort_by(|a, b| a.name.cmp(&b.name));
         let alive = voters.iter().filter(|voter| voter.is_alive).count();
         // The core counts only those that it has just heard. Among many, that comes and goes, and would reset an alert.
-        let surplus = (alive > *size).then_some(ElectionProblem::TooMany { participants: alive, size: *size });
+        let surplus = (alive > size).then_some(ElectionProblem::TooMany { participants: alive, size });
         // Missing participants are the reason in `Lead::Nobody`, which has its own alert.
-        let problem = handle.problem().filter(|it| !matches!(it, ElectionProblem::TooFew { .. })).or(surplus);
+        let mut problem = handle.problem();
+        let shortage = problem.take_if(|it| matches!(it, ElectionProblem::TooFew { .. }));
+        let problem = problem.or(surplus);
 
         let lead = if let Some(token) = handle.token() {
             Lead::Local(token)
         } else if self.cluster.config().wire.codec == Codec::Serf {
             Lead::Nobody("Serf's wire format has no elections; see 'swim wire'".into())
+        } else if has_withdrawn {
+            Lead::Nobody("the agent is stopping".into())
         } else if let Some(leader) = other_leader {
             Lead::Other(leader.to_string())
         } else if alive < majority {
-            Lead::Nobody(too_few(&voters, alive, *size, majority))
+            Lead::Nobody(too_few(&voters, alive, size, majority))
+        } else if voters.iter().all(|voter| voter.only_votes || !voter.is_alive) {
+            Lead::Nobody("all participants that are alive only vote".into())
         } else {
-            Lead::Nobody(problem.as_ref().map_or("an election is under way".into(), ToString::to_string))
+            let cause = problem.as_ref().or(shortage.as_ref());
+            Lead::Nobody(cause.map_or("an election is under way".into(), ToString::to_string))
         };
         let problem = problem.map(|problem| with_remedy(&problem, &voters));
         Ok(Election { lead, problem, voters })
     }
 
     /// Each election of this agent, with its name.
-    pub(crate) fn all_elections(&self) -> impl Iterator<Item = (&str, Election)> {
-        self.elections.0.keys().filter_map(|name| Some((name.as_str(), self.election(name).ok()?)))
+    pub(crate) fn all_elections(&self) -> impl Iterator<Item = (String, Election)> {
+        let names = Vec::from_iter(self.elections.lock().keys().cloned());
+        names.into_iter().filter_map(|name| self.election(&name).ok().map(|election| (name, election)))
     }
 }
 
@@ -147,6 +237,7 @@ fn with_remedy(problem: &ElectionProblem, voters: &[Voter]) -> String {
 }
 
 const FORCE_LEAVE: &str = "Run 'swim force-leave' for each member that is gone for good";
+pub(crate) const GRACE_MAX: Duration = Duration::from_hours(1);
 const NAMED_MAX: usize = 20;
 const NAME_LEN_MAX: usize = 128;
 

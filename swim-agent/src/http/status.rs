@@ -25,7 +25,7 @@ pub(super) async fn document(agent: &Agent) -> Option<Vec<u8>> {
         zone: agent.cluster.local().zone().map(str::to_owned),
         rpc_addr: agent.rpc_addr.clone(),
         doubt: agent.known_doubt().await,
-        elections: agent.all_elections().map(|(name, it)| election(agent, name, it)).collect(),
+        elections: agent.all_elections().map(|(name, it)| election(agent, &name, it)).collect(),
     };
     let now = Instant::now();
     let past = agent.timeline.past(now);

@@ -1,5 +1,5 @@
 //! What differs between operating systems. `unix` and `windows` export the same names, and the rest of the agent uses
-//! only those.
+//! only those. The exception is `swim lead`, which needs Unix.
 //!
 //! In both, `signals` watches for requests to stop, `shell` runs the scripts of handlers, and `sockets` has
 //! what depends on Unix sockets. On Windows, such features return an error that says so.
@@ -34,7 +34,17 @@ impl Signal {
     }
 }
 
-/// Variables that scripts do not inherit from the agent. With the supervisor's, a program that a script starts would
+pub(crate) const KEYS: &str = "SWIM_KEYS";
+pub(crate) const CONFIG: &str = "SWIM_CONFIG";
+
+/// A command for a child process. No child inherits the variables with the agent's secrets.
+pub(crate) fn command(program: impl AsRef<std::ffi::OsStr>) -> std::process::Command {
+    let mut command = std::process::Command::new(program);
+    command.env_remove(KEYS).env_remove(CONFIG);
+    command
+}
+
+/// Further variables that scripts do not inherit from the agent. With the supervisor's, a program that a script starts would
 /// report its state as the agent's. The others are set for some events only, and the agent has them if a handler has
 /// started it.
 const NOT_INHERITED: [&str; 10] = [

@@ -50,6 +50,18 @@ fn one_agent_leads_and_another_takes_over_with_a_higher_token() {
 }
 
 #[test]
+#[cfg(unix)]
+fn a_paused_agent_is_not_waited_for() {
+    let a = Agent::start_with_snapshot("a", &FLAGS);
+    a.signal("STOP");
+    let mut check = Running::start(&["leader", &format!("-rpc-addr={}", a.rpc), "cron"]);
+    // With the usual limit of 10 s, the command would get its answer.
+    thread::sleep(Duration::from_secs(8));
+    a.signal("CONT");
+    assert!(check.ended() == Some(1) && check.output.contains("i/o timeout"), "{}", check.output);
+}
+
+#[test]
 fn serfs_wire_is_named_as_the_reason() {
     let said =
         Agent::start_with_snapshot("a", &["-election=cron:1", "-wire=serf"]).swim("leader", &["-format=json", "cron"]);

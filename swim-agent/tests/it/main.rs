@@ -24,6 +24,8 @@ mod deployment;
 mod discovery;
 mod documented;
 #[cfg(target_os = "linux")]
+#[cfg(unix)]
+mod environment;
 mod failed_joins;
 #[cfg(unix)]
 mod failures;
@@ -45,6 +47,8 @@ mod json;
 #[cfg(unix)]
 mod key_file;
 #[cfg(unix)]
+#[cfg(unix)]
+mod lead;
 mod leader;
 mod life;
 #[cfg(target_os = "linux")]

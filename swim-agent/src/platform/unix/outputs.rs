@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::os::fd::{AsFd, AsRawFd as _, OwnedFd, RawFd};
 use std::os::unix::process::CommandExt as _;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use rustix::io::ioctl_fionbio;
@@ -35,7 +35,12 @@ pub(crate) fn hand_over_outputs() {
     for pipe in core::mem::take(&mut *lock()).into_values() {
         // The agent is ending, and can do nothing else if this fails.
         let _ = ioctl_fionbio(&pipe, false);
-        let _ = Command::new("cat").stdin(pipe).stdout(Stdio::null()).stderr(Stdio::null()).process_group(0).spawn();
+        let _ = crate::platform::command("cat")
+            .stdin(pipe)
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .process_group(0)
+            .spawn();
     }
 }
 

@@ -1,11 +1,11 @@
 //! The signals that an agent handles.
 
 use std::io;
-use std::process::Command;
 
+use rustix::process::{self, Pid};
 use tokio::signal::unix::{self, SignalKind, signal};
 
-use crate::platform::Signal;
+use crate::platform::{Signal, command};
 
 pub(crate) struct Signals {
     interrupt: unix::Signal,
@@ -56,7 +56,7 @@ impl Signals {
 
 /// `sigaction` would need unsafe code. But a child inherits an ignored signal, and so survives it.
 fn is_hangup_ignored() -> bool {
-    let probe = Command::new("/bin/sh").args(["-c", "kill -HUP $$"]).output();
+    let probe = command("/bin/sh").args(["-c", "kill -HUP $$"]).output();
     probe.is_ok_and(|ended| ended.status.success())
 }
 
@@ -74,21 +74,50 @@ impl Dumps {
 }
 
 /// Signals that end a process by default, but that Serf's agent ignores, as every Go program does.
-const IGNORED: &[rustix::process::Signal] = &{
+const IGNORED: &[process::Signal] = &{
     use rustix::process::Signal;
     [Signal::USR2, Signal::ALARM, Signal::VTALARM, Signal::PROF, Signal::IO, Signal::XCPU, Signal::XFSZ]
 };
 
+/// Watches for the signals that mean nothing to us, but may to a daemon.
+pub(crate) struct Relayed {
+    quit: unix::Signal,
+    first: unix::Signal,
+    second: unix::Signal,
+}
+
+impl Relayed {
+    pub(crate) fn new() -> io::Result<Self> {
+        Ok(Self {
+            quit: signal(SignalKind::quit())?,
+            first: signal(SignalKind::user_defined1())?,
+            second: signal(SignalKind::user_defined2())?,
+        })
+    }
+
+    pub(crate) async fn next(&mut self) -> process::Signal {
+        tokio::select! {
+            _ = self.quit.recv() => process::Signal::QUIT,
+            _ = self.first.recv() => process::Signal::USR1,
+            _ = self.second.recv() => process::Signal::USR2,
+        }
+    }
+}
+
+impl From<Signal> for process::Signal {
+    fn from(signal: Signal) -> Self {
+        match signal {
+            Signal::Interrupt => Self::INT,
+            Signal::Terminate => Self::TERM,
+            Signal::Hangup => Self::HUP,
+        }
+    }
+}
+
 /// Sends a signal that we have got to a child.
 pub(crate) fn pass_on(signal: Signal, child: u32) {
-    use rustix::process::{self, Pid};
-    let signal = match signal {
-        Signal::Interrupt => process::Signal::INT,
-        Signal::Terminate => process::Signal::TERM,
-        Signal::Hangup => process::Signal::HUP,
-    };
     if let Some(pid) = i32::try_from(child).ok().and_then(Pid::from_raw) {
         // An error only means that the child has already ended.
-        let _ = process::kill_process(pid, signal);
+        let _ = process::kill_process(pid, signal.into());
     }
 }

@@ -17,6 +17,7 @@ impl Shell {
     /// only if `killable` is set.
     pub(crate) fn new(script: &str, variables: Vec<(String, OsString)>, killable: bool) -> Self {
         let mut command = CommandWrap::with_new("cmd.exe", |command| {
+            *command = crate::platform::command("cmd.exe").into();
             crate::platform::NOT_INHERITED.iter().for_each(|name| _ = command.env_remove(name));
             // `cmd` does not understand the usual quoting of arguments. With `/S`, it removes the outer quotes and
             // takes the rest as if it had been typed. `/D` turns off the commands that the registry has it run first,

@@ -35,16 +35,16 @@ impl Stream for Box<dyn Stream> {
 }
 
 /// `address` is `host:port` or `unix:path`.
-pub(super) fn dial(address: &str) -> Result<Box<dyn Stream>, ClientError> {
+pub(super) fn dial(address: &str, patience: Duration) -> Result<Box<dyn Stream>, ClientError> {
     if let Some(path) = unix_path(address) {
-        return Ok(Box::new(dial_unix(path)?));
+        return Ok(Box::new(dial_unix(path, patience)?));
     }
-    let stream = dial_tcp(address)?;
+    let stream = dial_tcp(address, patience)?;
     stream.set_write_timeout(Some(TIMEOUT)).map_err(|_| ClientError::Closed)?;
     Ok(Box::new(stream))
 }
 
-fn dial_tcp(address: &str) -> Result<TcpStream, ClientError> {
+fn dial_tcp(address: &str, patience: Duration) -> Result<TcpStream, ClientError> {
     let dial = |text: String| ClientError::Dial(text, io::ErrorKind::InvalidInput);
     let Some((host, port)) = address.rsplit_once(':').filter(|(host, _)| !host.contains(':') || host.ends_with(']'))
     else {
@@ -62,7 +62,7 @@ fn dial_tcp(address: &str) -> Result<TcpStream, ClientError> {
     let resolved: Vec<SocketAddr> = full.to_socket_addrs().map_or_else(|_| Vec::new(), Iterator::collect);
     let mut failure = dial(format!("dial tcp: lookup {host}: no such host"));
     for candidate in resolved {
-        match TcpStream::connect_timeout(&candidate, TIMEOUT) {
+        match TcpStream::connect_timeout(&candidate, patience) {
             Ok(stream) => return Ok(stream),
             Err(error) if error.kind() == io::ErrorKind::TimedOut => {
                 failure = ClientError::Dial(format!("dial tcp {candidate}: i/o timeout"), error.kind());
@@ -75,7 +75,7 @@ fn dial_tcp(address: &str) -> Result<TcpStream, ClientError> {
     Err(failure)
 }
 
-fn dial_unix(path: &str) -> Result<socket2::Socket, ClientError> {
-    platform::dial_unix(path, TIMEOUT)
+fn dial_unix(path: &str, patience: Duration) -> Result<socket2::Socket, ClientError> {
+    platform::dial_unix(path, patience)
         .map_err(|error| ClientError::Dial(format!("dial unix {path}: connect: {}", io_text(&error)), error.kind()))
 }

@@ -58,6 +58,9 @@ messages! {
 
     /// For `get-values`, `collect-journals` and `leader`.
     Named { name: Text }
+    /// `grace` is in nanoseconds.
+    Lead { name: String, size: u64, grace: u64, only_votes: bool }
+    EndWork { name: String, token: u64 }
     CheckPaths { include: Vec<String> }
     Ready { members: u64 }
     Wire { change: bool, keys: bool }
