@@ -1,4 +1,4 @@
-//! Settings and keys from environment variables. No error quotes a value, because it may be a secret.
+//! Settings and keys from environment variables. No error in reading them quotes a value, because that may be a secret.
 
 use std::ffi::OsString;
 
@@ -12,6 +12,9 @@ use crate::platform::{CONFIG, KEYS};
 pub(super) fn read(variable: impl Fn(&str) -> Option<OsString>) -> Result<Settings, String> {
     let text = |name| variable(name).map(|value| text_of(name, value)).transpose();
     let mut settings = match text(CONFIG)? {
+        Some(json) if !json.trim_start_matches(|c: char| c.is_whitespace() || c == '\u{feff}').starts_with('{') => {
+            return Err(format!("Error decoding {CONFIG}: it must hold a JSON object. For a path, use -config-file"));
+        }
         Some(json) => file::decode(json.as_bytes(), CONFIG.as_ref(), file::Values::Hidden)
             .map_err(|error| format!("Error decoding {CONFIG}: {error}"))?,
         None => Settings::default(),

@@ -7,13 +7,18 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use swim_tokio::swim_core::internal::{Electorate, Role, Voter};
 use swim_tokio::swim_core::{Codec, ElectionProblem};
 use swim_tokio::{Cluster, Leader};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
 
 use crate::handle::Agent;
 use crate::printable::printable;
 
-/// By name.
 #[derive(Debug, Default)]
-pub(crate) struct Elections(Mutex<BTreeMap<String, Entry>>);
+pub(crate) struct Elections {
+    by_name: Mutex<BTreeMap<String, Entry>>,
+    /// Whether the agent is about to leave, so that clients get no lease any more.
+    pub(crate) is_recalled: watch::Sender<bool>,
+}
 
 #[derive(Clone, Debug)]
 struct Entry {
@@ -21,6 +26,8 @@ struct Entry {
     leader: Leader,
     /// `None` for an election in the agent's settings.
     role: Option<Role>,
+    /// The token that the client has got, until it says that its work has ended.
+    working: Option<u64>,
 }
 
 /// A client's part in an election. The member withdraws when this is dropped.
@@ -96,30 +103,51 @@ impl Elections {
         let enter = |(name, size): (String, usize)| {
             // `check_snapshot` has made the exception for `-dev`.
             let leader = cluster.elect_without_snapshot(&name, size);
-            (name, Entry { size, leader, role: None })
+            (name, Entry { size, leader, role: None, working: None })
         };
-        Self(Mutex::new(sizes.into_iter().map(enter).collect()))
+        Self { by_name: Mutex::new(sizes.into_iter().map(enter).collect()), ..Self::default() }
     }
 
     /// Lets the next leader start at once, because a client's work with this token has ended.
     pub(crate) fn end_work(&self, name: &str, token: u64) {
-        self.lock().get(name).inspect(|entry| entry.leader.end_work(token));
+        if let Some(entry) = self.lock().get_mut(name) {
+            entry.leader.end_work(token);
+            entry.working.take_if(|working| *working == token);
+        }
+    }
+
+    /// Ends the leases of all clients, and waits for their work. After a leave, this member could no longer tell the
+    /// next leader that it has ended.
+    pub(crate) async fn recall(&self) {
+        let (began, was_recalled) = (Instant::now(), self.is_recalled.send_replace(true));
+        let may_end = |entry: &Entry| {
+            entry.working.and(entry.role).is_some_and(|role| began.elapsed() < RECALL_MAX.min(role.grace + KILL_TAKES))
+        };
+        while !was_recalled && self.lock().values().any(may_end) {
+            sleep(Duration::from_millis(5)).await;
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.by_name.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Seat {
     /// The token and the rest of the lease, or why the client's work must not run.
     pub(crate) fn lease(&self) -> Result<(u64, Duration), String> {
-        if let Some(lease) = self.leader.work_lease() {
+        let elections = &self.agent.elections;
+        if *elections.is_recalled.borrow() {
+            return Err(STOPPING.to_owned());
+        }
+        if let Some(lease @ (token, _)) = self.leader.work_lease() {
+            elections.lock().entry(self.name.clone()).and_modify(|entry| entry.working = Some(token));
             return Ok(lease);
         }
-        Err(match self.agent.election(&self.name)?.lead {
+        let Election { lead, problem, .. } = self.agent.election(&self.name)?;
+        Err(match lead {
             Lead::Local(_) => "this member is next, but an earlier leader's command may still be stopping".to_owned(),
-            Lead::Other(name) => format!("{name} leads"),
+            Lead::Other(name) => format!("{name} leads{}", problem.map(|it| format!(", but {it}")).unwrap_or_default()),
             Lead::Nobody(reason) => reason,
         })
     }
@@ -153,7 +181,7 @@ impl Agent {
             Some(_) => Ok(None),
             None => {
                 let leader = self.cluster.elect_as(&name, size, Some(role));
-                elections.insert(name.clone(), Entry { size, leader: leader.clone(), role: Some(role) });
+                elections.insert(name.clone(), Entry { size, leader: leader.clone(), role: Some(role), working: None });
                 Ok(Some(Seat { name, leader, agent: Arc::clone(self) }))
             }
         }
@@ -161,9 +189,9 @@ impl Agent {
 
     /// Fails if the agent does not take part in this election.
     pub(crate) fn election(&self, name: &str) -> Result<Election, String> {
-        let Some(Entry { size, leader: handle, role }) = self.elections.lock().get(name).cloned() else {
+        let Some(Entry { size, leader: handle, role, .. }) = self.elections.lock().get(name).cloned() else {
             return Err(format!(
-                "this agent does not take part in the election '{}'; start it with -election",
+                "this agent does not take part in the election '{}'; start it with -election, or run 'swim lead' beside it",
                 printable(name)
             ));
         };
@@ -172,7 +200,7 @@ impl Agent {
         let Electorate { others: mut voters, majority, leader } = electorate.unwrap_or_default();
         let other_leader = leader.filter(|leader| voters.iter().any(|voter| voter.name == *leader && voter.is_alive));
         let only_votes = role.is_some_and(|role| role.only_votes);
-        voters.push(Voter { name: self.cluster.local().name, is_alive: true, size: Some(size), only_votes });
+        voters.push(Voter { name: self.cluster.local().name, is_alive: true, size: Some(size) });
         voters.sort_by(|a, b| a.name.cmp(&b.name));
         let alive = voters.iter().filter(|voter| voter.is_alive).count();
         // The core counts only those that it has just heard. Among many, that comes and goes, and would reset an alert.
@@ -187,13 +215,13 @@ impl Agent {
         } else if self.cluster.config().wire.codec == Codec::Serf {
             Lead::Nobody("Serf's wire format has no elections; see 'swim wire'".into())
         } else if has_withdrawn {
-            Lead::Nobody("the agent is stopping".into())
+            Lead::Nobody(STOPPING.into())
         } else if let Some(leader) = other_leader {
             Lead::Other(leader.to_string())
         } else if alive < majority {
             Lead::Nobody(too_few(&voters, alive, size, majority))
-        } else if voters.iter().all(|voter| voter.only_votes || !voter.is_alive) {
-            Lead::Nobody("all participants that are alive only vote".into())
+        } else if only_votes && handle.name().is_none() {
+            Lead::Nobody("this member only votes, and has no candidate yet".into())
         } else {
             let cause = problem.as_ref().or(shortage.as_ref());
             Lead::Nobody(cause.map_or("an election is under way".into(), ToString::to_string))
@@ -236,6 +264,10 @@ fn with_remedy(problem: &ElectionProblem, voters: &[Voter]) -> String {
     }
 }
 
+const STOPPING: &str = "the agent is stopping";
+/// A stop waits no longer for the work of clients, so that a service manager does not lose its patience.
+const RECALL_MAX: Duration = Duration::from_secs(10);
+const KILL_TAKES: Duration = Duration::from_millis(200);
 const FORCE_LEAVE: &str = "Run 'swim force-leave' for each member that is gone for good";
 pub(crate) const GRACE_MAX: Duration = Duration::from_hours(1);
 const NAMED_MAX: usize = 20;

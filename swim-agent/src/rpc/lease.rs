@@ -53,7 +53,7 @@ impl Session {
             return self.reply(seq, &error, Some(encode(LeaseReply::default()))).await;
         }
 
-        let mut is_due = false;
+        let (mut is_due, mut recall) = (false, self.agent.elections.is_recalled.subscribe());
         tenancy.told = loop {
             let changed = tenancy.seat.as_ref().map(|seat| seat.leader.next_change());
             // Read the clock before the lease, so that a pause in between shortens it.
@@ -67,6 +67,7 @@ impl Session {
             }
             is_due = tokio::select! {
                 Some(()) = async { changed?.await; Some(()) } => false,
+                Ok(()) = recall.changed() => false,
                 () = sleep_until(asked + WAIT_MAX) => true,
                 () = self.incoming.await_more() => true,
             };

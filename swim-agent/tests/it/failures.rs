@@ -91,6 +91,9 @@ fn a_failed_handler_leaves_the_query_to_a_client() {
     let (a, mut b) = pair(&["-event-handler=query=exit 1", "-event-handler=query=exit 2"]);
     let (mut asker, mut worker) = (Client::shaken(&a), Client::shaken(&b));
     worker.ask("stream", 1, &json!({ "Type": "query:job" })).unwrap();
+    // So does `swim monitor`, which never answers.
+    let mut monitor = Client::shaken(&b);
+    monitor.ask("stream", 1, &json!({ "Type": "*", "FromNow": true })).unwrap();
     for (seq, name) in [(2, "job"), (3, "other")] {
         let query = json!({ "Name": name, "FilterNodes": ["b"], "Failures": true, "Timeout": 600_000_000_000_u64 });
         asker.ask("query", seq, &query).unwrap();

@@ -102,6 +102,30 @@ fn the_command_of_a_paused_lead_is_killed_and_later_starts_with_a_new_token() {
 }
 
 #[test]
+fn an_agent_that_stops_waits_for_the_command_so_that_the_successor_need_not() {
+    let a = agent("a", &[]);
+    let [b, c] = ["b", "c"].map(|name| agent(name, &[&format!("-join={}", a.bind)]));
+    let daemon = ["sh", "-c", "trap 'sleep 0.3; exit' TERM; echo runs job $SWIM_TOKEN; while :; do sleep 0.1; done"];
+    let _witness = lead(&a, "job:3", &[]);
+    let mut active = lead(&b, "job:3", &daemon);
+    let first = token(&mut active);
+    let rpc = format!("-rpc-addr={}", c.rpc);
+    // Without the word that the command has ended, this one would wait for an hour.
+    let mut standby = Running::start(&[&["lead", &rpc, "-grace=1h", "job:3", "--"][..], &daemon].concat());
+    standby.wait_for("b leads");
+    b.signal("TERM");
+    active.wait_for("the agent is stopping");
+    assert!(token(&mut standby) > first);
+}
+
+#[test]
+fn a_participant_without_lead_is_named() {
+    let a = agent("a", &["-election=job:2"]);
+    let b = agent("b", &[&format!("-join={}", a.bind)]);
+    lead(&b, "job:2", &["sleep", "600"]).wait_for("a takes part without 'swim lead'");
+}
+
+#[test]
 fn a_second_lead_on_one_host_waits_for_the_first() {
     let a = agent("a", &[]);
     let daemon = ["sh", "-c", "echo runs job $SWIM_TOKEN; sleep 600"];

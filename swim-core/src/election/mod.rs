@@ -107,8 +107,6 @@ pub struct Voter {
     pub is_alive: bool,
     /// The size that it was given, if it has told that.
     pub size: Option<usize>,
-    /// Whether it never becomes a candidate.
-    pub only_votes: bool,
 }
 
 /// The elections in which a node takes part.
@@ -320,7 +318,6 @@ impl Elections {
             name: name.clone(),
             is_alive: is_alive(name),
             size: participant.parameters.map(|parameters| parameters.size),
-            only_votes: participant.only_votes(),
         });
         Some(Electorate {
             others: others.collect(),
@@ -384,7 +381,9 @@ impl Elections {
         }
 
         let disks = it.election.awaits_disks(now).then_some(ElectionProblem::SlowDisks);
-        let mistake = disks.or_else(|| it.election.participants.problem(now));
+        let Election { participants, work, .. } = &it.election;
+        let idler = || work.has_role().then(|| participants.without_role(peers)).flatten();
+        let mistake = disks.or_else(|| participants.problem(now)).or_else(idler);
         if let Some(problem) = &mistake
             && it.warned.is_none_or(|at| now >= at + WARNING_INTERVAL)
         {

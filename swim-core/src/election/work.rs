@@ -46,6 +46,10 @@ impl Work {
         Self { role: Some(role), busy_until: now + lasts(lease, role), ended: 0, term: None }
     }
 
+    pub(super) const fn has_role(&self) -> bool {
+        self.role.is_some()
+    }
+
     pub(super) fn only_votes(&self) -> bool {
         self.role.is_some_and(|role| role.only_votes)
     }
@@ -64,12 +68,15 @@ impl Work {
     /// What our messages say. While we have a token, each of them may ask for this `lease`.
     pub(super) fn news(&self, now: Instant, lease: Option<Duration>) -> WorkNews {
         let own = lease.zip(self.role).map(|(lease, role)| lasts(lease, role)).unwrap_or_default();
-        WorkNews { only_votes: self.only_votes(), busy_for: own.max(self.busy_until - now), ended: self.ended }
+        let (has_role, only_votes) = (self.role.is_some(), self.only_votes());
+        WorkNews { has_role, only_votes, busy_for: own.max(self.busy_until - now), ended: self.ended }
     }
 
-    /// Must be called when this member chooses a `token`, with the highest that it has known before.
-    pub(super) fn begin_term(&mut self, token: u64, after: u64) {
-        self.term = self.role.map(|_| Term { token, after, free_at: self.busy_until });
+    /// Must be called when this member chooses a `token`, with the highest that it has known before. All earlier
+    /// leases have ended by then. Our own grace counts too, because the voters that knew better may have restarted.
+    pub(super) fn begin_term(&mut self, now: Instant, token: u64, after: u64) {
+        let free_at = |role| self.busy_until.max(now + lasts(Duration::ZERO, role));
+        self.term = self.role.map(|role| Term { token, after, free_at: free_at(role) });
     }
 
     /// From when the work with this token may run.
@@ -110,7 +117,7 @@ mod tests {
         let role = |seconds| Role { grace: Duration::from_secs(seconds), only_votes: false };
         let mut work = Work::new(at(0), LEASE, role(1));
         work.hear(at(20_000), Work::new(at(0), LEASE, role(10)).news(at(20_000), Some(LEASE)));
-        work.begin_term(8, 7);
+        work.begin_term(at(21_000), 8, 7);
         work
     }
 
@@ -133,9 +140,11 @@ mod tests {
     }
 
     #[test]
-    fn the_first_leader_waits_too() {
-        let mut work = Work::new(at(0), LEASE, Role { grace: Duration::from_secs(10), only_votes: false });
-        work.begin_term(8, 0);
-        assert_eq!(work.free_at(8), Some(at(14_000)));
+    fn a_leader_that_has_heard_of_no_work_waits_for_its_own_grace() {
+        for (chosen, after, free_at) in [(3000, 0, 14_000), (60_000, 7, 71_000)] {
+            let mut work = Work::new(at(0), LEASE, Role { grace: Duration::from_secs(10), only_votes: false });
+            work.begin_term(at(chosen), 8, after);
+            assert_eq!(work.free_at(8), Some(at(free_at)));
+        }
     }
 }

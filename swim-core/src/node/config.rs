@@ -85,8 +85,8 @@ pub struct Config {
     pub trusts_all_hosts: bool,
     /// For the driver: the node needs no list, whichever address it advertises. It still hears no other hosts, which a
     /// forwarded port could bring.
-    #[doc(hidden)]
     #[serde(skip)]
+    #[doc(hidden)]
     pub listens_on_loopback: bool,
     /// Maximum number of incoming streams that can be open at the same time. At the limit, a new stream replaces an
     /// idle stream, or a stream from the address with the most streams. In addition, up to the same number of streams

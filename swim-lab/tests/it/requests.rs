@@ -132,6 +132,24 @@ fn a_request_does_not_start_after_a_short_pause_whatever_the_clocks_say() {
 }
 
 #[test]
+fn a_request_to_a_wrong_clock_goes_around_a_cut() {
+    story(async |scene| {
+        let [a, b, _c] = three(scene).await;
+        let mut events = b.events();
+        scene.sim.step_clock("b", 3600);
+        scene.sim.sleep(secs(5)).await;
+        let (from, to) = (scene.sim.address("a"), scene.sim.address("b"));
+        scene.sim.network().cut(from, to);
+        // The question about one request must not keep the next from its relay.
+        for round in 0..5 {
+            let query = Query { name: b"get", filter_nodes: &[b"b"], timeout: Some(secs(4)), ..Query::default() };
+            let _answers = a.query(query).unwrap();
+            assert_eq!(runs(scene, &mut events, secs(4)).await, 1, "{round}");
+        }
+    });
+}
+
+#[test]
 fn a_request_does_not_start_on_a_member_that_was_listed_as_failed() {
     story(async |scene| {
         let [a, b, _c] = three(scene).await;
