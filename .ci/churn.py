@@ -39,7 +39,8 @@ HOSTS_MAX = 7
 STOPS = (signal.SIGTERM, signal.SIGKILL)
 # It logs each change when it has applied it.
 HANDLER = 'names=$(cut -f1); sleep 0.7; for name in $names; do echo "$(date +%s.%N) $SERF_EVENT $name"; done >>applied'
-WORKER = 'read -r number; echo "$(date +%s.%N) $number" >>runs; echo done'
+# If its agent is killed just as it starts, it gets no input.
+WORKER = 'read -r number || exit; echo "$(date +%s.%N) $number" >>runs; echo done'
 REQUEST_TIMEOUT = 2
 STATUSES = {"member-join": "Alive", "member-failed": "Failed", "member-leave": "Left"}
 

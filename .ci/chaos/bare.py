@@ -2,7 +2,7 @@
 
 import signal
 
-from host import PORT, Host, Stage
+from host import PORT, VERSION_LEN, Host, Stage
 from record import Member, Process
 from rig import networks
 
@@ -10,7 +10,7 @@ STATUSES = {"member-join": "alive", "member-failed": "failed", "member-leave": "
 
 
 class Bare(Host):
-    """It keeps a snapshot, and gets user events. It sends none, and has no values."""
+    """It keeps a snapshot, and gets user events and values. It sends none."""
 
     can_shut_down = False
 
@@ -32,7 +32,12 @@ class Bare(Host):
         async for line in self.stdout:
             _, kind, rest = line.decode().strip().split(" ", 2)
             if kind in STATUSES:
-                listed[rest] = Member(STATUSES[kind])
+                listed[rest] = listed.get(rest, Member(""))._replace(status=STATUSES[kind])
+            elif kind == "value":
+                name, key, *value = rest.split()
+                member = listed.get(name, Member("alive"))
+                others = tuple(it for it in member.versions if it[0] != key)
+                listed[name] = member._replace(versions=(*others, *((key, int(it[:VERSION_LEN])) for it in value)))
             elif kind in ("user", "missed"):
                 process.got([0], f"{kind} {rest}")
 

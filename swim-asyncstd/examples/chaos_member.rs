@@ -20,7 +20,7 @@
 
 use core::error::Error;
 use core::time::Duration;
-use std::time::{Instant, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use futures_lite::FutureExt as _;
 use swim_driver::{Cluster, Event, Leader, MemberInfo, Options, Runtime, Tls};
@@ -74,10 +74,7 @@ async fn serve<R: Runtime>(options: Options, voters: usize) -> Result<(), Box<dy
 
     // The reader runs in this task, so the process cannot end between taking an event and reporting it.
     let reading = async {
-        let synced = async {
-            let _ = cluster.synced().await;
-        };
-        synced.or(sleep(&cluster, Duration::from_secs(30))).await;
+        let _alone = cluster.runtime().timeout(Duration::from_secs(30), cluster.synced()).await;
         read(&cluster).await;
         core::future::pending().await
     };
@@ -90,7 +87,9 @@ async fn read<R: Runtime>(cluster: &Cluster<R>) {
         let origin = origin.map(|it| format!("{} {} {}", it.member, it.generation.0, it.number)).unwrap_or_default();
         if let Event::User { name, .. } = event {
             println!("user {} {origin}", name.escape_ascii());
-            sleep(cluster, WORK).await;
+            // A shutdown may end this task during the work.
+            events.acknowledge().await;
+            cluster.runtime().sleep(WORK).await;
         } else if let Event::Missed { count } = event {
             println!("missed {count} {origin}");
         }
@@ -103,7 +102,7 @@ async fn lead<R: Runtime>(cluster: Cluster<R>, leader: Leader<R>) {
         // The process may be paused at any point, so read the clock before and after the token.
         while let (from, Some(token), to) = (time(), leader.token(), time()) {
             println!("leads {token} {from} {to}");
-            sleep(&cluster, Duration::from_millis(50)).await;
+            cluster.runtime().sleep(Duration::from_millis(50)).await;
         }
     }
 }
@@ -126,8 +125,4 @@ fn describe(member: &MemberInfo) -> String {
     let generation = member.generation.map_or(0, |it| it.0);
     let values = member.values.iter().map(|(key, value)| format!(",{key}={}", value[..VERSION_LEN].escape_ascii()));
     format!("{},{},{},{generation}{}", member.name, member.status.as_str(), member.address, String::from_iter(values))
-}
-
-async fn sleep<R: Runtime>(cluster: &Cluster<R>, time: Duration) {
-    cluster.runtime().sleep_until(Instant::now() + time).await;
 }

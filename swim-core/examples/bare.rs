@@ -108,7 +108,7 @@ fn run(
         // Take events and replies first. A command in response to one queues packets, which would otherwise wait for
         // the next timer.
         while let Some((event, origin)) = node.poll_event_with_origin() {
-            print(name, &event, origin);
+            print(name, &node, &event, origin);
             if let (Event::KeyringChanged { .. } | Event::Missed { .. }, Some(files)) = (event, &files) {
                 let stored = files.write_keys(node.keyring()).map_err(|error| error.to_string());
                 let change = node.last_keyring_change();
@@ -153,7 +153,7 @@ fn run(
     Ok(())
 }
 
-fn print(name: &str, event: &Event, origin: Option<EventOrigin>) {
+fn print(name: &str, node: &Node, event: &Event, origin: Option<EventOrigin>) {
     let origin = origin.map(|it| format!(" {} {} {}", it.member, it.generation.0, it.number)).unwrap_or_default();
     if let Event::Member { kind, member } = event {
         println!("{name}: {} {}", kind.as_str(), member.name);
@@ -161,6 +161,11 @@ fn print(name: &str, event: &Event, origin: Option<EventOrigin>) {
         println!("{name}: user {}{origin}", event.escape_ascii());
     } else if let Event::Missed { count } = event {
         println!("{name}: missed {count}{origin}");
+    } else if let Event::Values { member, changed } = event {
+        for key in changed {
+            let value = node.member(member.as_bytes()).and_then(|it| it.value(key)).unwrap_or_default();
+            println!("{name}: value {member} {key} {}", value.escape_ascii());
+        }
     }
 }
 

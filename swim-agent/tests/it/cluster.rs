@@ -127,7 +127,7 @@ fn the_other_wire_format_is_named_in_the_log() {
     assert_eq!(joined.code, Some(1));
     assert!(joined.stdout.starts_with("Error joining the cluster: 1 error occurred:\n\t* "), "{}", joined.stdout);
     assert!(joined.stdout.contains("Check that -label and -wire match"), "{}", joined.stdout);
-    a.wait_for("The sender uses the other wire format. Set -wire=");
+    a.wait_for("The sender uses the other wire format. Run 'swim wire'");
 }
 
 #[test]
