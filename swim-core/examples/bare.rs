@@ -163,7 +163,8 @@ fn print(name: &str, node: &Node, event: &Event, origin: Option<EventOrigin>) {
         println!("{name}: missed {count}{origin}");
     } else if let Event::Values { member, changed } = event {
         for key in changed {
-            let value = node.member(member.as_bytes()).and_then(|it| it.value(key)).unwrap_or_default();
+            let values = node.member(member.as_bytes()).map(|it| it.values()).unwrap_or_default();
+            let value = values.get(key).unwrap_or_default();
             println!("{name}: value {member} {key} {}", value.escape_ascii());
         }
     }
