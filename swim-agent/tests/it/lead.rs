@@ -159,3 +159,12 @@ fn what_is_missing_is_named() {
         assert!(said.code == Some(1) && said.stdout.contains(part), "{said:?}");
     }
 }
+
+#[test]
+fn commands_that_wait_for_the_agent_refuse_an_address_that_can_never_work() {
+    for (command, argument) in [("lead", "job:3"), ("watch", "-format=json"), ("ready", "-timeout=1h")] {
+        let said = swim(&[command, "-rpc-addr=127.0.0.1", argument]);
+        let output = format!("{}{}", said.stdout, said.stderr);
+        assert!(said.code == Some(1) && output.contains("missing port"), "{said:?}");
+    }
+}

@@ -41,10 +41,10 @@ impl Agent {
             loop {
                 match follower.listen(&news) {
                     Ok(()) => drop(news.send_replace(News::Waiting("standing for election again".to_owned()))),
-                    Err(error @ (ClientError::TooLong(_) | ClientError::Refused(_) | ClientError::Decode(_))) => {
+                    Err(error) if error.is_final() => {
                         return drop(news.send_replace(News::Error(format!("{error}{}", error.advice()))));
                     }
-                    Err(error @ (ClientError::Dial(..) | ClientError::Closed | ClientError::TimedOut)) => {
+                    Err(error) => {
                         news.send_replace(News::Waiting(format!("the connection to the agent failed: {error}")));
                         thread::sleep(REDIAL_PAUSE);
                     }

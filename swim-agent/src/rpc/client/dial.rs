@@ -60,7 +60,8 @@ fn dial_tcp(address: &str, patience: Duration) -> Result<TcpStream, ClientError>
     // As in Go, an empty host means the local machine.
     let full = if host.is_empty() { format!("localhost:{port}") } else { address.to_owned() };
     let resolved: Vec<SocketAddr> = full.to_socket_addrs().map_or_else(|_| Vec::new(), Iterator::collect);
-    let mut failure = dial(format!("dial tcp: lookup {host}: no such host"));
+    let mut failure =
+        ClientError::Dial(format!("dial tcp: lookup {host}: no such host"), io::ErrorKind::HostUnreachable);
     for candidate in resolved {
         match TcpStream::connect_timeout(&candidate, patience) {
             Ok(stream) => return Ok(stream),
