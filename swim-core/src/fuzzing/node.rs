@@ -104,8 +104,10 @@ use crate::wire::tunnel::Record;
 /// | 14     | 11      | peer(u8)               | The host has no route to the peer.                                   |
 /// | 14     | 12      |                        | The cluster changes to the native wire format.                       |
 /// | 14     | 13      | name, about, ages      | It asks that member for its journal. Each byte of `ages` is one.     |
-/// | 14     | 14      | name, size(u8)         | The node takes part in this election, and stores its tokens.         |
-/// | 14     | 15      | name                   | The sync of its token ends. The node resigns, and plans to return.   |
+/// | 14     | 14      | name, how(u8)          | The node takes part in this election, and stores its tokens. Bits 0  |
+/// |        |         |                        | to 5 are the size. Bit 7 adds work, and then bit 6 makes a witness.  |
+/// | 14     | 15      | name                   | The sync of its token and its work end. The node resigns, and plans  |
+/// |        |         |                        | to return.                                                           |
 /// | 15     | 0       | name, payload          | The application sends a user event.                                  |
 /// | 15     | 1       | name, payload, how(u8) | The application sends a query. Bit 0 of `how` asks for acks, and     |
 /// |        |         |                        | bits 1 and 2 are the relay factor. If bit 3 is set, another string   |
