@@ -31,6 +31,8 @@ fn token(lead: &mut Running) -> u64 {
 
 #[test]
 fn two_hosts_and_a_witness_hand_the_command_over() {
+    // An ignored SIGHUP stays ignored in `lead` and in its command.
+    let is_under_nohup = std::process::Command::new("sh").args(["-c", "kill -HUP $$"]).status().unwrap().success();
     for signal in ["TERM", "KILL"] {
         let directory = Directory::new("lead");
         let daemon = ["sh", "-c", DAEMON, directory.path().to_str().unwrap()];
@@ -44,7 +46,7 @@ fn two_hosts_and_a_witness_hand_the_command_over() {
         standby.wait_for("Not leading 'job': b leads");
         assert_eq!(a.swim("leader", &["job"]).stdout, "b\n");
 
-        for passed in ["HUP", "USR1"] {
+        for passed in ["HUP", "USR1"].into_iter().skip(usize::from(is_under_nohup)) {
             active.signal(passed);
             active.wait_for(&format!("got {passed}"));
         }
