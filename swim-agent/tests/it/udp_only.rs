@@ -9,7 +9,7 @@ use crate::support::{Agent, Running, reserved, swim};
 const UDP_ONLY: &str = "-transport=udp-only";
 const NO_ANSWER: &str = "no answer in time (is it running, and is its transport also udp-only?)";
 
-/// The example `udp_only` of the core. `docs/tests/complete.rs` checks that the README shows the same code.
+/// The example `udp_only` of the core. `docs/tests/complete.rs` checks that the documentation shows the same code.
 fn readme_driver() -> Command {
     example("udp_only")
 }

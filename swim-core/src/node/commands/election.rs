@@ -21,7 +21,7 @@ impl Node {
     /// - the participants' clocks run at about the same speed.
     ///
     /// Call [`note_time_of_day`](Self::note_time_of_day) or [`sync_tokens`](Self::sync_tokens) first. Otherwise,
-    /// fencing tokens start over when all members restart.
+    /// a fencing token can fall when participants restart.
     ///
     /// The node takes part until it [resigns](Self::resign), starts to leave, or [drains](Self::drain).
     ///
