@@ -66,7 +66,6 @@ fn note(agent: &Agent, event: &AgentEvent) -> Vec<Name> {
     let AgentEvent::Members { kind, members } = event else { return Vec::new() };
     loopback::warn_of_other_hosts(&agent.cluster, members.iter().map(|member| member.address));
     agent.note_absentees(members);
-    agent.readiness.note_members(*kind, agent.cluster.standing().others);
     // A member that joins may have been forgotten just before. And it may have changed our wire format.
     if !matches!(kind, MemberEvent::Reap | MemberEvent::Join) {
         return Vec::new();
