@@ -84,7 +84,7 @@ class Trio:
         self.agents[number] = self.spawn(number, self.tool(number)[0])
 
     def start_wrapper(self, number: int) -> None:
-        daemon = [sys.executable, "-c", DAEMON, str(number)]
+        daemon = [sys.executable, "-IS", "-c", DAEMON, str(number)]
         self.wrappers[number] = self.spawn(number, [*self.tool(number)[1], *daemon])
 
     def spawn(self, number: int, line: list[str]) -> Process:
