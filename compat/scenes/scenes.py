@@ -268,6 +268,8 @@ async def name_moves(stage: Stage) -> None:
 async def name_is_loopback(stage: Stage) -> None:
     """Each member advertises the name of its host, which Debian resolves to 127.0.1.1."""
     stage.site.name(m1="127.0.1.1", m2="127.0.1.1")
+    # m2 dials its seed after random pauses. If a dial comes after the seed's failure, the seed returns for a while.
+    stage.without_history.add("m1")
     await start_by_name(stage, "10.0.0.1", count=2)
     await sleep(25)
 
