@@ -34,16 +34,16 @@ NATS_PORT = 4222
 SERF_SIZE = 12
 MANIFEST = """
 [package]
-name = "queries-{name}"
+name = "{name}"
 edition = "2024"
 [workspace]
 [[bin]]
-name = "queries-{name}"
+name = "{name}"
 path = {program}
 [dependencies]
-swim-tokio.path = {library}
-tokio = {{ version = "1", features = ["io-util", "macros", "net", "rt", "time"] }}
+{dependencies}
 """
+TOKIO = 'tokio = { version = "1", features = ["io-util", "macros", "net", "rt", "time"] }'
 
 
 class Figures(NamedTuple):
@@ -52,16 +52,21 @@ class Figures(NamedTuple):
     packets: float | None = None
 
 
-def build(name: str, source: Path, profile: str) -> Path:
-    """Builds `src/bin/queries.rs` of `source` with its library, and without the other benchmarks' dependencies."""
+def build(name: str, source: Path, program: str, dependencies: str, profile: str) -> Path:
+    """Builds a program in `bench/src/bin` of `source`, without the other benchmarks' dependencies."""
     target = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "queries"
     folder = target / name
     folder.mkdir(parents=True, exist_ok=True)
-    program, library = (json.dumps(str(it)) for it in (source / "bench/src/bin/queries.rs", source / "swim-tokio"))
-    (folder / "Cargo.toml").write_text(MANIFEST.format(name=name, program=program, library=library))
+    path = json.dumps(str(source / "bench/src/bin" / program))
+    (folder / "Cargo.toml").write_text(MANIFEST.format(name=name, program=path, dependencies=dependencies))
     shutil.copyfile(source / "Cargo.lock", folder / "Cargo.lock")
     subprocess.run(["cargo", "build", f"--profile={profile}", f"--target-dir={target}"], cwd=folder, check=True)
-    return target / ("debug" if profile == "dev" else profile) / f"queries-{name}"
+    return target / ("debug" if profile == "dev" else profile) / name
+
+
+def build_library(name: str, source: Path, profile: str) -> Path:
+    dependencies = f"swim-tokio.path = {json.dumps(str(source / 'swim-tokio'))}\n{TOKIO}"
+    return build(f"queries-{name}", source, "queries.rs", dependencies, profile)
 
 
 def through_library(program: Path, kind: str, number: int, seconds: float) -> Figures:
@@ -134,12 +139,12 @@ def paced(askers: list[BlockingRpc], owner: BlockingRpc, query: Record, seconds:
     return answers / seconds, requests, requests - answers
 
 
-def through_rpc(bench: Bench, version: str, kind: str, size: int, seconds: float) -> Figures:
+def through_rpc(bench: Bench, client: Path, version: str, kind: str, size: int, seconds: float) -> Figures:
     agents, _, _ = bench.cluster(version, size)
     askers = [BlockingRpc((agents[0].ip, agent.RPC_PORT), PATIENCE) for _ in range(CONNECTIONS)]
     owners = [it.rpc for it in (agents if kind == "broadcast" else agents[-1:])]
     owners[-1].call("tags", {"Tags": {"role": "owner"}})
-    for owner in owners:
+    for owner in owners if kind != "named" else []:
         owner.call("stream", {"Type": "query"})
     time.sleep(CALM)
     before = datagrams()
@@ -150,9 +155,12 @@ def through_rpc(bench: Bench, version: str, kind: str, size: int, seconds: float
     before, began = datagrams(), time.perf_counter()
     if kind == "tag":
         rate, requests, lost = paced(askers, owners[0], query | {"FilterTags": {"role": "^owner$"}}, seconds)
+    elif kind == "broadcast":
+        rate, requests, lost = in_turn(askers[0], owners, query, seconds)
     else:
-        names = [agents[-1].name] if kind == "named" else []
-        rate, requests, lost = in_turn(askers[0], owners, query | {"FilterNodes": names}, seconds)
+        addresses = [f"{it.ip}:{agent.RPC_PORT}" for it in (agents[0], agents[-1])]
+        output = subprocess.check_output([client, *addresses, agents[-1].name, str(seconds)]).split()
+        rate, requests, lost = float(output[0]), int(output[1]), 0
 
     time.sleep(CALM)  # A broadcast goes on after the answer.
     packets = datagrams() - before - idle_rate * (time.perf_counter() - began)
@@ -176,7 +184,8 @@ def main() -> None:
     options = parser.parse_args()
 
     sources = {"old": options.old_source, "new": ROOT}
-    libraries = {name: build(name, path.resolve(), options.profile) for name, path in sources.items() if path}
+    client = build("rpc", ROOT, "rpc.rs", 'rmpv = "1"', options.profile)
+    libraries = {name: build_library(name, path.resolve(), options.profile) for name, path in sources.items() if path}
     agents = {name: os.path.abspath(path) for name, path in (("old", options.old), ("new", options.swim)) if path}
     agent.KINDS.update({name: ["-wire=native"] for name in agents})
     if serf := shutil.which(options.serf):
@@ -207,7 +216,7 @@ def main() -> None:
                     ratios.append(f"{figures.rate / peer.rate:.2f} with {size} members")
             for name in agents:
                 if name != "serf" or (kind == "named" and size <= SERF_SIZE):
-                    show(kind, "RPC", size, name, through_rpc(bench, name, kind, size, options.seconds))
+                    show(kind, "RPC", size, name, through_rpc(bench, client, name, kind, size, options.seconds))
     if ratios:
         print(f"\nThe rate of `request` as a multiple of NATS: {', '.join(ratios)}. The target is 2.")
 
