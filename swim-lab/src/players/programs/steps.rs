@@ -10,10 +10,20 @@ use super::{Operator, Played};
 use crate::history::{Cause, Entry};
 use crate::players::network;
 use crate::scenario::{Act, Back, Memory, Step, Stop};
+use swim_sim::network::Link;
 use swim_sim::{ms, secs};
 
-/// The processes that are stopping in good order, by machine.
-type Stopping = BTreeMap<String, (Stop, Pin<Box<dyn Future<Output = ()>>>)>;
+/// What goes on between the steps.
+struct Underway {
+    /// The processes that are stopping in good order, by machine.
+    stopping: BTreeMap<String, (Stop, Stopped)>,
+    /// When each lasting step ceases to affect the network, by its index. A step that waits, such as a restart after a
+    /// leave, delays the later ones, but must not make a fault last longer than the judge was told.
+    ends: BTreeMap<usize, Instant>,
+    usual: Link,
+}
+
+type Stopped = Pin<Box<dyn Future<Output = ()>>>;
 
 impl Operator<'_> {
     pub(super) async fn take_steps(&mut self) -> Played {
@@ -25,10 +35,11 @@ impl Operator<'_> {
         self.record.borrow_mut().events_left = self.setting.traffic.map_or(0, |traffic| traffic.count);
         self.record.borrow_mut().is_troubled = true;
 
-        let (mut active, stopping) = (BTreeSet::new(), &mut Stopping::new());
-        let (mut began, usual) = (self.sim.clock(), *self.sim.network().default_link_mut());
+        let usual = *self.sim.network().default_link_mut();
+        let underway = &mut Underway { stopping: BTreeMap::new(), ends: BTreeMap::new(), usual };
+        let (mut active, mut began) = (BTreeSet::new(), self.sim.clock());
         for (at, index, begins) in moments(steps) {
-            self.watch_until(began + ms(at), stopping).await?;
+            self.watch_until(began + ms(at), underway).await?;
             let Step { lasts, what, .. } = &steps[index];
             if !begins {
                 active.remove(&index);
@@ -36,28 +47,20 @@ impl Operator<'_> {
                     self.evict(node as usize - 1).await;
                 }
             } else if *what != Act::Settle {
-                self.begin(what, ms(*lasts), &active, stopping).await?;
+                self.begin(what, ms(*lasts), &active, underway).await?;
                 active.extend((*lasts > 0).then_some(index));
+                underway.ends.extend((*lasts > 0).then(|| (index, self.sim.clock() + ms(*lasts))));
             } else if active.is_empty() {
-                self.finish_stops(stopping).await?;
+                self.finish_stops(underway).await?;
                 self.settle().await?;
                 self.note(Entry::Round);
             }
             began = self.sim.clock() - ms(at);
-
-            // A machine that sleeps is off the network.
-            let mut acts = Vec::from_iter(active.iter().map(|index| steps[*index].what.clone()));
-            for index in &active {
-                if let Act::Suspend { node } = steps[*index].what {
-                    acts.extend([Act::Deaf { node }, Act::Mute { node }]);
-                }
-            }
-            let addresses = Vec::from_iter(self.places.iter().map(|place| self.sim.address(&place.machine)));
-            network::apply(&mut self.sim.network(), usual, acts.iter(), |node| addresses[node as usize - 1]);
+            self.shape_network(underway);
         }
 
-        self.watch_until(self.sim.clock() + self.setting.bound(secs(10)), stopping).await?;
-        self.finish_stops(stopping).await?;
+        self.watch_until(self.sim.clock() + self.setting.bound(secs(10)), underway).await?;
+        self.finish_stops(underway).await?;
         for place in 0..self.places.len() {
             self.revive(place, Back::Same).await;
         }
@@ -66,7 +69,7 @@ impl Operator<'_> {
         Ok(())
     }
 
-    async fn begin(&mut self, act: &Act, lasts: Duration, active: &BTreeSet<usize>, stopping: &mut Stopping) -> Played {
+    async fn begin(&mut self, act: &Act, lasts: Duration, active: &BTreeSet<usize>, underway: &mut Underway) -> Played {
         let nodes = act.nodes();
         let machines = Vec::from_iter(nodes.iter().map(|node| self.machine_in(*node as usize - 1).to_owned()));
         let machines = Vec::from_iter(machines.iter().map(String::as_str));
@@ -77,20 +80,20 @@ impl Operator<'_> {
             matches!(what, Act::Freeze { .. } | Act::Suspend { .. }) && what.nodes() == nodes
         };
         let runs = self.ours().iter().any(|it| it == machine);
-        let is_awake = runs && !stopping.contains_key(machine) && !active.iter().any(is_paused);
+        let is_awake = runs && !underway.stopping.contains_key(machine) && !active.iter().any(is_paused);
         #[expect(clippy::wildcard_enum_match_arm, reason = "the others are skipped, or were refused before the run")]
         match *act {
             Act::Crash { .. } | Act::PowerOff { .. } if runs => {
-                stopping.remove(machine);
+                underway.stopping.remove(machine);
                 self.end(machine, if let Act::Crash { .. } = act { Stop::Crash } else { Stop::PowerOff }).await;
             }
             Act::Shutdown { .. } | Act::Leave { .. } if is_awake => {
                 let stop = if let Act::Leave { .. } = act { Stop::Leave } else { Stop::Shutdown };
-                stopping.insert(machine.to_owned(), (stop, Box::pin(self.begin_stop(machine, stop))));
-                self.end_stopped(stopping).await;
+                underway.stopping.insert(machine.to_owned(), (stop, Box::pin(self.begin_stop(machine, stop))));
+                self.end_stopped(underway).await;
             }
             Act::Restart { memory, moved, .. } => {
-                self.finish_stop(machine, stopping).await?;
+                self.finish_stop(machine, underway).await?;
                 let back = if memory == Memory::Snapshot { Back::Same } else { Back::Empty };
                 if moved && !runs && place >= self.scenario.seed_count() {
                     self.evict(place).await;
@@ -99,7 +102,7 @@ impl Operator<'_> {
                 self.revive(place, back).await;
             }
             Act::Tenant { .. } => {
-                self.finish_stop(machine, stopping).await?;
+                self.finish_stop(machine, underway).await?;
                 if !self.record.borrow().running.contains_key(machine) {
                     self.let_address(place).await;
                 }
@@ -124,6 +127,20 @@ impl Operator<'_> {
         Ok(())
     }
 
+    fn shape_network(&self, underway: &mut Underway) {
+        underway.ends.retain(|_, end| *end > self.sim.clock());
+        let lasting = || underway.ends.keys().map(|index| &self.scenario.steps[*index].what);
+        // A machine that sleeps is off the network.
+        let mut acts = Vec::from_iter(lasting().cloned());
+        for act in lasting() {
+            if let Act::Suspend { node } = *act {
+                acts.extend([Act::Deaf { node }, Act::Mute { node }]);
+            }
+        }
+        let addresses = Vec::from_iter(self.places.iter().map(|place| self.sim.address(&place.machine)));
+        network::apply(&mut self.sim.network(), underway.usual, acts.iter(), |node| addresses[node as usize - 1]);
+    }
+
     /// Starts the member in this place, unless it runs.
     async fn revive(&mut self, place: usize, back: Back) {
         self.evict(place).await;
@@ -139,33 +156,36 @@ impl Operator<'_> {
         }
     }
 
-    async fn watch_until(&self, end: Instant, stopping: &mut Stopping) -> Played {
+    async fn watch_until(&self, end: Instant, underway: &mut Underway) -> Played {
         while self.sim.clock() < end {
             self.wait((end - self.sim.clock()).min(LOOK_EVERY)).await?;
-            self.end_stopped(stopping).await;
+            self.end_stopped(underway).await;
             self.look();
+            if underway.ends.values().any(|end| *end <= self.sim.clock()) {
+                self.shape_network(underway);
+            }
         }
         Ok(())
     }
 
-    async fn finish_stop(&self, machine: &str, stopping: &mut Stopping) -> Played {
-        while stopping.contains_key(machine) {
-            self.watch_until(self.sim.clock() + LOOK_EVERY, stopping).await?;
+    async fn finish_stop(&self, machine: &str, underway: &mut Underway) -> Played {
+        while underway.stopping.contains_key(machine) {
+            self.watch_until(self.sim.clock() + LOOK_EVERY, underway).await?;
         }
         Ok(())
     }
 
-    async fn finish_stops(&self, stopping: &mut Stopping) -> Played {
-        while let Some(machine) = stopping.keys().next().cloned() {
-            self.finish_stop(&machine, stopping).await?;
+    async fn finish_stops(&self, underway: &mut Underway) -> Played {
+        while let Some(machine) = underway.stopping.keys().next().cloned() {
+            self.finish_stop(&machine, underway).await?;
         }
         Ok(())
     }
 
     /// Ends the processes that have done their part of a stop.
-    async fn end_stopped(&self, stopping: &mut Stopping) {
+    async fn end_stopped(&self, underway: &mut Underway) {
         let cx = &mut Context::from_waker(Waker::noop());
-        let done = Vec::from_iter(stopping.extract_if(.., |_, (_, stop)| stop.as_mut().poll(cx).is_ready()));
+        let done = Vec::from_iter(underway.stopping.extract_if(.., |_, (_, stop)| stop.as_mut().poll(cx).is_ready()));
         for (machine, (how, _)) in done {
             self.end(&machine, how).await;
         }
