@@ -9,8 +9,8 @@
 //! keys = ["KEY"]
 //! ```
 //!
-//! Start more members with another `name` and `bind`. Before you deploy this, read "On your service's own port" in
-//! `swim-driver/GUIDE.md`.
+//! Start more members with another `name` and `bind`. Before you deploy this, read the documentation of
+//! `Cluster::start_without_sockets`.
 
 use std::{error::Error, io, net::SocketAddr};
 

@@ -14,6 +14,8 @@ impl<R: Runtime> Cluster<R> {
     /// Call this method on the runtime that should run the member's tasks. It is cancel-safe, and waits only to resolve
     /// [`Options::advertise_host`].
     ///
+    /// A member needs about six file descriptors, so a test that starts many members may need to raise `ulimit -n`.
+    ///
     /// # Errors
     ///
     /// See [`StartError`]. After an error, nothing is running, but an empty recording or snapshot file may remain.

@@ -40,6 +40,8 @@ impl<R: Runtime> Cluster<R> {
     /// The request runs at most once. Lost packets are repeated. On Serf's protocol, it travels by gossip like any query,
     /// and no failure comes back.
     ///
+    /// Requests share Lamport times, so the receiver must identify a request by its `id`.
+    ///
     /// This method is cancel-safe. The first poll sends the request. If the future is dropped after that, the request
     /// may still run until its timeout.
     ///

@@ -61,6 +61,13 @@ impl Tls {
     }
 
     /// Refuses certificates that are revoked by the CRLs in this file. The file is reloaded when it changes.
+    ///
+    /// - A PEM file may hold any number of CRLs, and all apply. A CA without a CRL has revoked nothing.
+    /// - A running member rejects a file that lacks a revoked certificate, unless the issuer's list in it is newer. It
+    ///   keeps the lists in use, and warns. A member that starts cannot know that its file is old.
+    /// - A CRL applies if it names a certificate's issuer or is signed by it, so a CA's new key can revoke what its old
+    ///   key issued.
+    /// - Revoking a CA in the bundle also distrusts every CA below it.
     #[must_use]
     pub fn crl(self, path: impl Into<PathBuf>) -> Self {
         Self { crl: Some(path.into()), ..self }
