@@ -2,7 +2,6 @@
 //! exits if it has lost its name to another member.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use swim_tokio::swim_core::ids::Name;
 use swim_tokio::swim_core::{Codec, DatagramError, Event, MemberEvent};
@@ -88,9 +87,9 @@ fn note_other(agent: &Agent, told: &mut Told, event: Event) {
                 note(agent, &event);
             }
         }
-        Event::Isolated { .. } => agent.timeline.note_isolation(Instant::now(), &agent.cluster.local(), true),
+        Event::Isolated { .. } => agent.note_isolation(true),
         Event::IsolationOver { .. } => {
-            agent.timeline.note_isolation(Instant::now(), &agent.cluster.local(), false);
+            agent.note_isolation(false);
             agent.readiness.note_return();
         }
         // Nobody has voted, so the name may be free when a supervisor tries again.

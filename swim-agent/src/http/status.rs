@@ -29,8 +29,7 @@ pub(super) async fn document(agent: &Agent) -> Option<Vec<u8>> {
     };
     let now = Instant::now();
     let past = agent.timeline.past(now);
-    let detection = agent.cluster.config().swim.detection_max(agent.cluster.standing().others + 1);
-    let catching_up = past.as_ref().is_some_and(|past| past.is_catching_up(now, detection));
+    let catching_up = past.as_ref().is_some_and(|past| past.is_catching_up(now));
     // The document grows with the cluster, and this thread also answers probes.
     let write = move || {
         serde_json::to_vec(&Document { summary, catching_up, timeline: past.as_ref().map(|it| Timeline::new(it, now)) })
@@ -100,6 +99,7 @@ struct Change<'a> {
     from: Option<&'static str>,
     to: &'static str,
     restart: bool,
+    exact: bool,
 }
 
 #[derive(Serialize)]
@@ -127,6 +127,7 @@ impl<'a> Timeline<'a> {
             from: change.from.map(State::as_str),
             to: change.to.as_str(),
             restart: change.is_restart,
+            exact: change.is_exact,
         });
 
         let pauses = past.pauses.iter().map(|it| Pause { age_ms: millis(now - it.end), length_ms: millis(it.length) });
@@ -138,7 +139,7 @@ impl<'a> Timeline<'a> {
                 age_ms: millis(now - since),
                 exact,
             };
-            let conditions = spell.conditions.iter().map(move |(it, since)| entry(it.as_str(), *since, true));
+            let conditions = spell.conditions.iter().map(move |(it, &(since, exact))| entry(it.as_str(), since, exact));
             once(entry(spell.status.as_str(), spell.since, spell.is_exact)).chain(conditions)
         });
         Self {
