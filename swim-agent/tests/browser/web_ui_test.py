@@ -5,6 +5,8 @@
 Needs Linux, because each agent gets its own loopback address. `.ci/full browser` runs this in both browsers.
 """
 
+import base64
+import hashlib
 import itertools
 import json
 import os
@@ -31,7 +33,9 @@ from rig.waiting import PATIENCE, block_until
 SWIM = Path(sys.argv[1]).resolve()
 ADDRESSES = (f"127.{1 + os.getpid() % 250}.77.{host}" for host in itertools.count(1))
 PHONE = {"width": 360, "height": 800}
+DESKTOP = {"width": 1280, "height": 1000}
 TIME = r"\d+:\d\d:\d\d"
+VAGUE = re.compile(rf"^≥ \d+ (s|min), since .*{TIME}.* or earlier$")
 IS_DIMMED = 'getComputedStyle(document.querySelector("table")).opacity < 1'
 NGINX = """
 daemon off;
@@ -85,6 +89,20 @@ def is_drawn_from_the_right(part: Locator, name: str) -> bool:
     return bool(part.evaluate(script, name))
 
 
+def row(page: Page, name: str) -> Locator:
+    return page.locator("tbody tr").filter(has=page.locator("td.name").get_by_text(name, exact=True))
+
+
+def expect_in_view(part: Locator, text: str | re.Pattern[str]) -> None:
+    expect(part).to_have_text(text)
+    # Sizes are fractions of pixels, so a whole element may measure slightly less than 1.
+    expect(part).to_be_in_viewport(ratio=0.99)
+
+
+def await_status(observer: Agent, name: str, status: str) -> None:
+    block_until(f"{name} to be {status}", lambda: status in observer.ask("members", f"-name={name}"), PATIENCE)
+
+
 class WebUi(BrowserTest):
     def setUp(self) -> None:
         self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
@@ -110,6 +128,13 @@ class WebUi(BrowserTest):
         page.goto((place if isinstance(place, str) else f"http://{place.bind}:7980/") + query)
         expect(page.locator("#counts")).to_contain_text(f"{alive} alive")
         return page
+
+    def await_snapshot(self, *names: str, state: str = "alive") -> None:
+        def is_written() -> bool:
+            lines = re.findall(rf"^{state}: (\S+)", (self.folder / "snapshot").read_text(), re.MULTILINE)
+            return set(names) <= set(lines)
+
+        block_until("the snapshot", is_written, PATIENCE)
 
     def test_markup_in_names_and_tags_is_shown_as_text(self) -> None:
         markup = "<img src=x onerror=document.body.remove()>"
@@ -180,7 +205,7 @@ class WebUi(BrowserTest):
         }""")
         a.process.signal(signal.SIGSTOP)
         expect(page.locator("#banner")).to_contain_text("this list may be out of date")
-        block_until("the verdict on a", lambda: "failed" in b.ask("members", "-name=a"), PATIENCE)
+        await_status(b, "a", "failed")
         a.process.signal(signal.SIGCONT)
         expect(lane(page, "a").locator(".paused")).not_to_have_count(0)
         c.kill()
@@ -209,15 +234,77 @@ class WebUi(BrowserTest):
         page.get_by_label("Show times").check()
         photograph(page, "moment")
 
-    def test_a_member_that_failed_while_the_agent_was_down_has_a_lane(self) -> None:
-        a = self.start("a", "-snapshot=snapshot")
-        _, c = (self.start(name, join=a) for name in "bc")
-        page = self.open(a, 3)
-        a.stop()
-        c.kill()
+    def test_changes_while_the_agent_was_down_have_no_exact_time_and_no_lane(self) -> None:
+        b = self.start("b")
+        a = self.start("a", "-snapshot=snapshot", join=b)
+        dead, gone, back = (self.start(name, join=b) for name in ("dead", "gone", "back"))
+        self.await_snapshot("dead", "gone", "back")
+        back.kill()
+        self.await_snapshot("back", state="not-alive")
+        a.kill()
+        dead.kill()
+        gone.ask("leave")
+        back.start(SWIM)
+        statuses = {"dead": "failed", "gone": "left", "back": "alive"}
+        for name, status in statuses.items():
+            await_status(b, name, status)
         a.start(SWIM)
-        expect(lane(page, "c").locator(".failed")).to_be_visible()
-        expect(page.locator("[data-status=failed] .since")).to_have_text(re.compile(r"\d+ s$"))
+        page = self.open(a, 3, viewport=DESKTOP)
+        page.get_by_label("Show times").check()
+        for name, status in statuses.items():
+            with self.subTest(status):
+                expect_in_view(row(page, name).locator(".status"), status)
+                expect_in_view(row(page, name).locator(".since"), VAGUE)
+        expect_in_view(page.locator("#changed"), re.compile("^No member has changed"))
+        photograph(page, "downtime")
+
+    def test_the_banner_stays_until_the_members_of_the_snapshot_are_accounted_for(self) -> None:
+        b = self.start("b")
+        a = self.start("a", "-snapshot=snapshot", join=b)
+        c = self.start("c", join=b)
+        self.await_snapshot("b", "c")
+        page = self.open(a, 3)
+        a.kill()
+        c.kill()
+        await_status(b, "c", "failed")
+        expect(page.locator("#banner")).to_contain_text("No answer")
+        page.evaluate("""() => {
+            window.unwarned = new Set();
+            const [banner, counts] = ["#banner", "#counts"].map((name) => document.querySelector(name));
+            const note = () => banner.textContent || unwarned.add(counts.textContent);
+            new MutationObserver(note).observe(document.body, { subtree: true, childList: true });
+        }""")
+        a.start(SWIM)
+        expect_in_view(page.locator("#banner"), re.compile("may be incomplete: .* members in its snapshot"))
+        expect_in_view(row(page, "c").locator(".status"), "failed")
+        expect(page.locator("#banner")).to_be_empty()
+        self.assertEqual(page.evaluate("[...unwarned]"), ["1 failed2 alive"])
+
+    def test_a_failure_during_a_pause_of_the_agent_has_no_exact_time(self) -> None:
+        a = self.start("a")
+        b, c = (self.start(name, join=a) for name in "bc")
+        page = self.open(a, 3, viewport=DESKTOP)
+        page.get_by_label("Show times").check()
+        a.process.signal(signal.SIGSTOP)
+        c.kill()
+        expect(page.locator("#banner")).to_contain_text("No answer")
+        await_status(b, "c", "failed")
+        a.process.signal(signal.SIGCONT)
+        expect(row(page, "c").locator(".status")).to_have_text("failed")
+        expect(page.locator("#banner")).to_be_empty()
+        expect_in_view(row(page, "c").locator(".since"), VAGUE)
+        expect_in_view(lane(page, "c").locator(".times li").last, re.compile(f"^failed at {TIME}.* or earlier, for ≥ "))
+        photograph(page, "late")
+
+    def test_the_list_is_dimmed_even_if_the_browsers_clock_is_set_back(self) -> None:
+        a = self.start("a")
+        page = self.open(a, 1)
+        expect(page.locator("table")).to_have_css("opacity", "1")
+        a.process.signal(signal.SIGSTOP)
+        page.evaluate("() => { const original = Date.now; Date.now = () => original() - 3600000; }")
+        expect_in_view(page.locator("#banner"), re.compile("^No answer since"))
+        expect(page.locator("table")).to_be_in_viewport()
+        self.assertTrue(page.evaluate(IS_DIMMED))
 
     def test_a_silent_member_has_a_time_and_the_filter_finds_it(self) -> None:
         a = self.start("a", "-stall-tolerance=60s")
@@ -287,7 +374,7 @@ class WebUi(BrowserTest):
         a.process.signal(signal.SIGSTOP)
         c.kill()
         expect(page.locator("#banner")).to_contain_text("this list may be out of date")
-        block_until("the verdict on c", lambda: "failed" in b.ask("members", "-name=c"), PATIENCE)
+        await_status(b, "c", "failed")
         page.evaluate(f"""() => {{
             window.views = [];
             const [banner, counts] = ["#banner", "#counts"].map((name) => document.querySelector(name));
@@ -373,6 +460,42 @@ class WebUi(BrowserTest):
             self.assertEqual(lane(page, "old web").count(), found.count("old web"), words)
         self.assertIn("name=web-1", page.get_by_label("Search").get_attribute("placeholder"))
 
+    def test_a_search_that_nearly_matches_gets_a_hint(self) -> None:
+        a = self.start("a", "-tag=role=web", "-tag=note=on call")
+        self.start("hook", "-tag=role=webhook", join=a)
+        page = self.open(a, 2, viewport=PHONE)
+        for words, hint in [
+            ("role=Web", " Did you mean role=web?"),
+            ("alive Note=On call", " Did you mean note=on call?"),
+            ("role=we", " Did you mean role=web or role=webhook?"),
+            ("role=web name=Hook", " Did you mean name=hook?"),
+            ("role=web name=hook", ""),
+            ("role=db", ""),
+        ]:
+            page.get_by_label("Search").fill(words)
+            expect_in_view(page.locator("#notice"), f"No member matches the search.{hint}")
+
+    def test_the_address_keeps_the_search_and_the_other_controls(self) -> None:
+        a = self.start("a", "-tag=note=R&D #1+2")
+        self.start("b", join=a)
+        page = self.open(a, 2, "?status=alive")
+        plain = page.url
+        page.get_by_label("Search").fill("note=R&D #1+2")
+        page.get_by_label("Order").select_option("name")
+        page.get_by_label("Show times").check()
+        page.reload()
+        expect_in_view(page.locator("tbody .name"), "a")
+        expect(page.get_by_label("Search")).to_have_value("note=R&D #1+2")
+        expect(page.get_by_label("Order")).to_have_value("name")
+        expect(page.get_by_label("Show times")).to_be_checked()
+        expect_in_view(page.locator("#filter b"), "status=alive")
+
+        page.evaluate("location.hash = 'search=name=b&order=none'")
+        expect_in_view(page.locator("tbody .name"), "b")
+        expect(page.get_by_label("Order")).to_have_value("status")
+        page.get_by_label("Search").fill("")
+        self.assertEqual(page.evaluate("location.href"), plain)
+
     def test_long_names_are_shown_whole_and_nothing_is_wider_than_the_screen(self) -> None:
         a = self.start("a", "-zone=eu-west-1a")
         names = [f"ip-10-0-1-{host}.eu-west-1.compute.internal" for host in (23, 24)] + ["x" * 120 + "-1"]
@@ -392,7 +515,7 @@ class WebUi(BrowserTest):
     def test_many_lanes_are_thin_until_the_times_are_shown(self) -> None:
         a, page = self.start("a"), self.new_page()
         status = read(a, "status")
-        change = {"zone": None, "from": "alive", "to": "failed", "restart": False}
+        change = {"zone": None, "from": "alive", "to": "failed", "restart": False, "exact": True}
         changes = [{**change, "name": f"web-{index}", "age_ms": 50_000 - 1000 * index} for index in range(41)]
         status["timeline"] |= {"changes": changes, "span_ms": 60_000, "uptime_ms": 60_000}
         (self.folder / "status").write_text(json.dumps(status))
@@ -432,6 +555,34 @@ class WebUi(BrowserTest):
         page.keyboard.press("Tab")
         expect(page.locator("code:empty:focus")).to_have_count(0)
 
+    def test_the_focus_stays_on_a_command_when_other_members_change(self) -> None:
+        a = self.start("a")
+        b, c, d = (self.start(name, f"-zone={zone}", join=a) for name, zone in zip("bcd", "xyy", strict=True))
+        self.start("e", join=a)
+        page = self.open(a, 5, viewport=DESKTOP)
+
+        def expect_focus_on_d() -> None:
+            command = f"swim why -rpc-addr={a.rpc_address} d"
+            expect_in_view(page.locator("code:focus"), command)
+            self.assertEqual(page.evaluate("getSelection().toString()"), command)
+
+        for other in c, d:
+            other.kill()
+            expect(row(page, other.name).locator(".status")).to_have_text("failed")
+        row(page, "c").locator("code").focus()
+        page.keyboard.press("Tab")
+        expect_focus_on_d()
+        c.start(SWIM)
+        expect(row(page, "c").locator(".status")).to_have_text("alive")
+        expect_focus_on_d()
+        expect(page.locator("tbody .name")).to_have_text(list("dabce"))
+
+        # The zone of this member appears above the lane with the focus.
+        lane(page, "d").locator("code").focus()
+        b.kill()
+        expect(lane(page, "b").locator(".failed")).to_be_visible()
+        expect_focus_on_d()
+
     def test_the_labels_of_the_axis_do_not_overlap(self) -> None:
         a = self.start("a")
         b = self.start("b", join=a)
@@ -468,6 +619,49 @@ class WebUi(BrowserTest):
         photograph(page, "hebrew")
         page.set_viewport_size(PHONE)
         photograph(page.locator("body"), "hebrew-phone")
+
+    def test_a_hebrew_date_is_read_from_the_right(self) -> None:
+        page = self.open(self.start("a"), 1, locale="he-IL", timezone_id="UTC")
+        page.get_by_label("Show times").check()
+        script = r"""(part) => {
+            const walker = document.createTreeWalker(part, NodeFilter.SHOW_TEXT);
+            let text = walker.nextNode();
+            while (!/\p{sc=Hebrew}/u.test(text.data)) text = walker.nextNode();
+            const date = text.data.match(/(\d+) (\p{sc=Hebrew}\S*) (\d{4}), (\d+:\d+:\d+)/du);
+            return date.indices.slice(1).map(([start, end]) => {
+                const range = new Range();
+                range.setStart(text, start);
+                range.setEnd(text, end);
+                return range.getBoundingClientRect().left;
+            });
+        }"""
+        for part in page.locator("#watching"), page.locator("td.since"):
+            expect_in_view(part, re.compile(f"since [^\u2068]*{TIME}"))
+            day, month, year, hour = part.evaluate(script)
+            self.assertTrue(day > month > year > hour, (day, month, year, hour))
+        self.assertRegex(page.locator("td.since").get_attribute("title"), f"^since \u2068.*{TIME}.*\u2069$")
+        photograph(page, "hebrew-date")
+
+    def test_the_refusal_of_a_host_name_first_offers_localhost(self) -> None:
+        a, page = self.start("a"), self.new_page(viewport=PHONE)
+        # These browsers resolve no names, so the proxy sends the header that they would send through a tunnel.
+        tunnel = "location /swim/%s/ { proxy_pass http://%s:7980/; proxy_set_header Host %s:7980; }"
+        address = self.proxy(a, "".join(tunnel % (host, a.bind, host) for host in ("web-1", "localhost")))
+        page.goto(f"{address}web-1/")
+        expect_in_view(page.locator("pre"), re.compile(r'"web-1"\. Write localhost .* web_hosts'))
+        page.goto(f"{address}localhost/")
+        expect_in_view(page.locator("#counts"), "1 alive")
+
+    def test_the_address_may_contain_credentials(self) -> None:
+        digest = base64.b64encode(hashlib.sha1(b"secret").digest()).decode()
+        (self.folder / "users").write_text(f"ops:{{SHA}}{digest}\n")
+        address = self.proxy(self.start("a"), "auth_basic swim; auth_basic_user_file users;")
+        page = self.open(address.replace("//", "//ops:secret@"), 1)
+        page.get_by_label("Search").fill("name=a")
+        page.reload()
+        expect_in_view(page.locator("tbody .name"), "a")
+        expect(page.get_by_label("Search")).to_have_value("name=a")
+        expect(page.locator("#banner")).to_be_empty()
 
     def test_behind_a_proxy_a_stopped_agent_gets_one_sentence(self) -> None:
         a = self.start("a")

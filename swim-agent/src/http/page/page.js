@@ -34,12 +34,16 @@ const [notice, table, rows] = ["#notice", "table", "tbody"].map(find);
 
 /**
  * The last answer of the agent, and when it came. Its `status` is null if only the members have arrived. The ages in
- * the status count back from the list's `now`. The list is old from the time `expires` on.
+ * the status count back from the list's `now`. The list is old once it has reached the age `lifetime`.
  */
 let list = null;
-let listed = 0;
+let listed = null;
 /** Why the last request failed. Empty if it did not. */
 let failure = "";
+
+/** Reads two clocks. The time of day may be set back, and the steady clock may stop while the computer sleeps. */
+const moment = () => ({ time: Date.now(), steady: performance.now() });
+const elapsed = ({ time, steady }) => Math.max(Date.now() - time, performance.now() - steady);
 
 /** The status to show. As in `swim top`, what is wrong with a live member takes the place of "alive". */
 function statusOf(member) {
@@ -56,10 +60,10 @@ function roundTrip(member) {
 /** For how long a member has had its status. Empty if the agent does not know. */
 function fillSince(cell, member) {
   const spell = list.leavingSince.has(member.name)
-    ? { age_ms: listed - list.leavingSince.get(member.name), exact: false }
+    ? { age_ms: listed.steady - list.leavingSince.get(member.name), exact: false }
     : list.spells.get(member.name)?.find(({ status }) => status === member.shown);
   const isKnown = spell !== undefined;
-  cell.title = isKnown ? `since ${calendar.format(list.now - spell.age_ms)}${spell.exact ? "" : " or earlier"}` : "";
+  cell.title = isKnown ? `since ${calendar(list.now - spell.age_ms)}${spell.exact ? "" : " or earlier"}` : "";
   const age = isKnown ? `${spell.exact ? "" : "≥ "}${duration(spell.age_ms)}` : "";
   setText(cell, times.checked && isKnown ? `${age}, ${cell.title}` : age);
 }
@@ -89,26 +93,11 @@ const orders = {
   rtt: (a, b) => (b.rtt_ms ?? -1) - (a.rtt_ms ?? -1),
 };
 
-/**
- * Whether a member, or a member's change, contains every word of the search. Case is ignored, except that a `key=value`
- * must equal a whole tag or column. An address may lack its port.
- */
-function isSought({ name, addr, shown, zone, tags = {} }) {
-  const columns = Object.entries({ name, address: addr, status: shown, zone }).filter(([, value]) => value);
-  const hosts = addr ? [["address", addr.replace(/^\[|\]?:\d+$/g, "")]] : [];
-  const tagPairs = Object.entries(tags).map((tag) => tag.join("="));
-  const pairs = [...tagPairs, ...[...columns, ...hosts].map((column) => column.join("="))];
-  // A value may contain spaces, so take the matching pairs out of the search before splitting it into words.
-  const rest = pairs.reduce((text, pair) => text.replaceAll(` ${pair} `, " "), ` ${search.value} `).toLowerCase();
-  const text = [...columns.map(([, value]) => value), ...tagPairs].join("\n").toLowerCase();
-  const isFound = (word) => text.includes(word) || columns.some(([key]) => word === `${key}=`);
-  return rest.split(/\s+/).every((word) => !/.=./.test(word) && isFound(word));
-}
-
 /** The members that the search finds, in the chosen order. */
 function selected() {
   const compare = orders[order.value];
-  return list.members.filter(isSought).sort((a, b) => compare(a, b) || names.compare(a.name, b.name));
+  const found = list.members.filter((member) => isSought(member, search.value));
+  return found.sort((a, b) => compare(a, b) || names.compare(a.name, b.name));
 }
 
 function fillCounts(element, members) {
@@ -148,20 +137,26 @@ function showElections() {
 /** Why the whole page may be wrong. Usually empty. */
 function warning(isUnanswered) {
   if (list === null) return failure;
-  if (isUnanswered) return `No answer since ${clock.format(listed)}, so this list may be out of date. ${failure}`;
+  if (isUnanswered) return `No answer since ${clock(listed.time)}, so this list may be out of date. ${failure}`;
   if (list.status === null) return "Cannot read /status, so this page shows only the list. A proxy may block it.";
   if (list.status.catching_up) return "The agent is catching up after a pause, so this list may be out of date.";
-  const { doubt } = list.status;
+  const { doubt } = list;
   return doubt === null ? "" : `This list may be incomplete: ${printable(doubt.replace(/\s+/g, " "))}.`;
 }
 
-/** The notice above the list. Usually empty. */
+/** Suggests what a search that finds nothing may have meant, as parts for `setText`. */
+function hint() {
+  const parts = nearMisses(list.members, search.value).flatMap((pair) => [" or ", ...pairParts([pair])]);
+  return parts.length > 0 ? [" Did you mean ", ...parts.slice(1), "?"] : [];
+}
+
+/** The notice above the list, as parts for `setText`. Usually empty. */
 function remark(shown) {
-  if (list === null) return failure ? "" : "Loading…";
-  if (list.members.length === 0) return "No member matches this filter.";
-  if (shown.length === 0) return "No member matches the search.";
-  if (shown.length > ROWS_MAX) return `Only ${ROWS_MAX} of ${shown.length} members are shown. Search for the others.`;
-  return "";
+  if (list === null) return failure ? [] : ["Loading…"];
+  if (list.members.length === 0) return ["No member matches this filter."];
+  if (shown.length === 0) return ["No member matches the search.", ...hint()];
+  if (shown.length > ROWS_MAX) return [`Only ${ROWS_MAX} of ${shown.length} members are shown. Search for the others.`];
+  return [];
 }
 
 /** A restarted agent does not learn of members that failed before its start, so the cluster may look healthier. */
@@ -170,7 +165,7 @@ function showWatching() {
   const element = find("#watching");
   element.hidden = uptime === undefined;
   if (element.hidden) return;
-  const since = `This agent has been watching for ${duration(uptime)}, since ${calendar.format(list.started)}.`;
+  const since = `This agent has been watching for ${duration(uptime)}, since ${calendar(list.started)}.`;
   setText(element, uptime < DAY ? `${since} Members that failed before then may be missing.` : since);
 }
 
@@ -188,7 +183,7 @@ function showStatus(shown) {
   const scopes = [filters.length > 0 && "the filter", search.value.trim() && "the search"].filter(Boolean);
   // A member that the agent has forgotten keeps its lane, but no filter can be applied to it.
   const found = new Set(shown.map((member) => member.name));
-  const isWanted = (change) => found.has(change.name) || (filters.length === 0 && isSought(change));
+  const isWanted = (change) => found.has(change.name) || (filters.length === 0 && isSought(change, search.value));
   showTimeline(list, scopes.join(" and "), isWanted);
 }
 
@@ -205,7 +200,7 @@ function showTab(isUnanswered) {
 
 /** Dims an old list. Only a failed request raises the alarm, because browsers delay the updates of hidden tabs. */
 function showAge() {
-  const isOld = list === null || Date.now() >= list.expires;
+  const isOld = list === null || elapsed(listed) >= list.lifetime;
   const isUnanswered = isOld && failure !== "";
   document.body.classList.toggle("old", isOld);
   setText(find("#banner"), warning(isUnanswered));
@@ -216,12 +211,12 @@ function show() {
   const shown = list === null ? [] : selected();
   showAge();
   document.body.classList.toggle("timed", times.checked);
-  setText(notice, remark(shown));
+  setText(notice, ...remark(shown));
   if (list === null) return;
-  setText(find("#source"), "As seen by ", isolated(list.agent), ` at ${clock.format(listed)}`);
+  setText(find("#source"), "As seen by ", isolated(list.agent), ` at ${clock(listed.time)}`);
   find("#tools").hidden = false;
   table.hidden = shown.length === 0;
-  setChildren(rows, shown.slice(0, ROWS_MAX), makeRow, fillRow);
+  setChildren(rows, shown.slice(0, ROWS_MAX), makeRow, fillRow, (member) => member.name);
   find("#timeline").hidden = list.status === null;
   if (list.status !== null) showStatus(shown);
   showWatching();
@@ -239,7 +234,9 @@ async function refusal(answer) {
 }
 
 async function get(path) {
-  const answer = await fetch(path, { signal: AbortSignal.timeout(PATIENCE) });
+  // A relative address would inherit any credentials in the page's address, and `fetch` refuses those.
+  const address = new URL(path, location.origin + location.pathname);
+  const answer = await fetch(address, { signal: AbortSignal.timeout(PATIENCE) });
   if (!answer.ok) throw new Error(await refusal(answer));
   if (answer.headers.get("Content-Type")?.includes("html")) {
     throw new Error("A proxy has answered instead of the agent. Reload this page.");
@@ -255,7 +252,7 @@ function startOf(uptime) {
 
 async function read() {
   showAge();
-  const start = Date.now();
+  const start = moment();
   let pause = PAUSE;
   const late = setTimeout(() => {
     failure = "Waiting for the agent.";
@@ -271,18 +268,20 @@ async function read() {
     const spells = groupBy(status?.timeline.members ?? [], (spell) => spell.name);
     const uptime = status?.timeline.uptime_ms ?? 0;
     const started = startOf(uptime);
-    listed = Date.now();
-    const took = listed - start;
+    listed = moment();
+    const took = elapsed(start);
     // One late answer may have waited for a suspended tab. Two in a row mean that the agent is slow to reach.
     const isLate = took > OLD_AFTER;
     const isOld = (isLate && !list?.isLate) || status?.catching_up;
     // Long lists are work for the agent, so ask for them less often.
     if (!isOld) pause = Math.min(Math.max(PAUSE, 5 * took), PAUSE_MAX);
-    const expires = isOld ? 0 : listed + pause + OLD_AFTER;
+    const lifetime = isOld ? 0 : pause + OLD_AFTER;
+    // The members may have been read just before the doubt ended, so the doubt also applies to the next list.
+    const doubt = status?.doubt ?? list?.status?.doubt ?? null;
     // The agent does not record when a member begins to leave, so count from the first list that shows it.
     const leaving = members.filter(({ shown }) => shown === "leaving");
-    const leavingSince = new Map(leaving.map(({ name }) => [name, list?.leavingSince.get(name) ?? listed]));
-    list = { agent, members, status, spells, leavingSince, started, now: started + uptime, expires, isLate };
+    const leavingSince = new Map(leaving.map(({ name }) => [name, list?.leavingSince.get(name) ?? listed.steady]));
+    list = { agent, members, status, doubt, spells, leavingSince, started, now: started + uptime, lifetime, isLate };
     failure = "";
     showCounts();
     showElections();
@@ -297,11 +296,12 @@ async function read() {
 const filters = [...new URLSearchParams(location.search)];
 find("#filter").hidden = filters.length === 0;
 setText(find("#filter b"), ...filters.flatMap((filter) => [", ", ...pairParts(filter)]).slice(1));
-search.addEventListener("input", show);
-order.addEventListener("change", show);
-times.addEventListener("change", show);
-find("#period").addEventListener("change", show);
+find("#tools").addEventListener("input", show);
+find("#tools").addEventListener("input", saveControls);
+addEventListener("hashchange", restoreControls);
+addEventListener("hashchange", show);
 document.addEventListener("visibilitychange", showAge);
 setInterval(showAge, TICK);
+restoreControls();
 show();
 read();

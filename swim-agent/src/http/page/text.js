@@ -8,9 +8,9 @@ const DEFAULT_RPC = "127.0.0.1:7373";
 const find = (selector) => document.querySelector(selector);
 const names = new Intl.Collator("en", { numeric: true });
 // The agent's log may be in another time zone than the browser, so times name theirs.
-const clock = new Intl.DateTimeFormat(undefined, { timeStyle: "long" });
-const calendar = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "long" });
-const clockWithoutZone = new Intl.DateTimeFormat(undefined, { timeStyle: "medium" });
+const clock = timeFormat({ timeStyle: "long" });
+const calendar = timeFormat({ dateStyle: "medium", timeStyle: "long" });
+const clockWithoutZone = timeFormat({ timeStyle: "medium" });
 
 /** Characters that are invisible or change the direction of the text. */
 const HIDDEN = String.raw`[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\u115f\u1160\u3164]`;
@@ -22,6 +22,17 @@ const ESCAPED = new RegExp(`(?!${JOINER_IN_WORD})${HIDDEN}`, "gu");
 /** Escapes characters that could mislead the reader. */
 function printable(text) {
   return text.replace(ESCAPED, (character) => `\\u{${character.codePointAt(0).toString(16)}}`);
+}
+
+/** Like `isolated`, but within a string, because a tooltip cannot contain elements. */
+function isolatedText(text) {
+  return `\u2068${text}\u2069`;
+}
+
+/** Times are in the browser's language, which may be read from the right. */
+function timeFormat(options) {
+  const { format } = new Intl.DateTimeFormat(undefined, options);
+  return (time) => isolatedText(format(time));
 }
 
 function duration(milliseconds) {
@@ -70,18 +81,62 @@ function makeCommand() {
   return element;
 }
 
+/** Replaces the invisible characters of `isolatedText` with elements, so that the reader does not copy them. */
+function expand(part) {
+  if (typeof part !== "string") return part;
+  return part.split(/\u2068(.*?)\u2069/).map((piece, index) => (index % 2 ? make("bdi", "", piece) : piece));
+}
+
 /**
  * Sets a text that consists of strings and `isolated` parts, but only if it differs. Otherwise, each update would undo
  * the reader's selection of the text.
  */
-function setText(element, ...parts) {
+function setText(element, ...given) {
+  const parts = given.flatMap(expand).filter(Boolean);
   const text = parts.map((part) => part.textContent ?? part).join("");
   if (element.textContent !== text) element.replaceChildren(...(text ? parts : []));
 }
 
-/** Gives an element one child for each item. Children are reused, which also keeps the reader's selection. */
-function setChildren(parent, items, create, fill) {
-  const children = [...parent.children];
-  children.slice(items.length).forEach((child) => child.remove());
-  items.forEach((item, index) => fill(children[index] ?? parent.appendChild(create()), item));
+function groupBy(items, keyOf) {
+  const groups = new Map();
+  for (const item of items) {
+    if (!groups.has(keyOf(item))) groups.set(keyOf(item), []);
+    groups.get(keyOf(item)).push(item);
+  }
+  return groups;
+}
+
+/** The key of the item that each child of `setChildren` shows. */
+const keys = new WeakMap();
+
+/**
+ * Gives an element one child for each item. An item keeps its child for as long as it keeps its key, by default its
+ * index. So the focus and the reader's selection stay with the item.
+ */
+function setChildren(parent, items, create, fill, keyOf = (_, index) => index) {
+  const unused = groupBy(parent.children, (child) => keys.get(child));
+  const children = items.map((item, index) => {
+    const key = keyOf(item, index);
+    const child = unused.get(key)?.shift() ?? create();
+    keys.set(child, key);
+    fill(child, item);
+    return child;
+  });
+  [...unused.values()].flat().forEach((child) => child.remove());
+  arrange(parent, children);
+}
+
+/** Puts the children in order. The child with the focus or the selection would lose it, so the others move instead. */
+function arrange(parent, children) {
+  let next = parent.firstElementChild;
+  for (const child of children) {
+    if (child === next || isInUse(child, parent)) next = child.nextElementSibling;
+    else parent.insertBefore(child, next);
+  }
+}
+
+/** True for at most one child of `parent`. */
+function isInUse(child, parent) {
+  if (child.parentNode !== parent) return false;
+  return child.contains(parent.contains(document.activeElement) ? document.activeElement : getSelection().anchorNode);
 }

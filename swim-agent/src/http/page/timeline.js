@@ -9,15 +9,6 @@ const NAMED_MAX = 40;
 /** Thin lanes share this height, in pixels. */
 const THIN_HEIGHT = 500;
 
-function groupBy(items, keyOf) {
-  const groups = new Map();
-  for (const item of items) {
-    if (!groups.has(keyOf(item))) groups.set(keyOf(item), []);
-    groups.get(keyOf(item)).push(item);
-  }
-  return groups;
-}
-
 /** The members' changes and the agent's own pauses, the oldest first. A pause counts as a change at its end. */
 function changesOf({ agent, status }) {
   const pauses = status.timeline.pauses.map((pause) => ({ ...pause, name: agent, zone: status.zone, to: "paused" }));
@@ -31,20 +22,24 @@ const beginOf = (change) => change.age_ms + (change.length_ms ?? 0);
 /** The bars of one lane, the oldest first. They begin and end at ages, and nothing is known before `known`. */
 function barsOf(lane, known) {
   const changes = lane.filter((change) => !isPause(change));
-  const { from, age_ms } = changes[0] ?? { from: "alive", age_ms: 0 };
-  const bars = from ? [{ kind: from, begin: known, end: age_ms, isOpen: true }] : [];
+  const { from, age_ms, exact } = changes[0] ?? { from: "alive", age_ms: 0, exact: true };
+  const bars = from ? [{ kind: from, begin: known, end: age_ms, isOpen: true, isLate: !exact }] : [];
   changes.forEach((change, index) => {
-    bars.push({ kind: change.to, begin: change.age_ms, end: changes[index + 1]?.age_ms ?? 0 });
-    if (change.restart) bars.push({ kind: "restarted", begin: change.age_ms, end: change.age_ms });
+    const onset = { begin: change.age_ms, isLate: !change.exact };
+    bars.push({ ...onset, kind: change.to, end: changes[index + 1]?.age_ms ?? 0 });
+    if (change.restart) bars.push({ ...onset, kind: "restarted", end: change.age_ms });
   });
   lane.filter(isPause).forEach((pause) => bars.push({ kind: "paused", begin: beginOf(pause), end: pause.age_ms }));
   return bars.sort((a, b) => b.begin - a.begin);
 }
 
-function describeBar({ kind, begin, end, isOpen }, now) {
-  if (isOpen) return `${kind.replace("-", " ")} until ${clock.format(now - end)}`;
-  const text = `${kind.replace("-", " ")} at ${clock.format(now - begin)}`;
-  return kind === "restarted" ? text : `${text}, for ${begin - end < 1000 ? "less than 1 s" : duration(begin - end)}`;
+/** A bar `isLate` if the agent may have learned late of the change that it describes. */
+function describeBar({ kind, begin, end, isOpen, isLate }, now) {
+  const time = `${clock(now - (isOpen ? end : begin))}${isLate ? " or earlier" : ""}`;
+  const text = `${kind.replace("-", " ")} ${isOpen ? "until" : "at"} ${time}`;
+  if (isOpen || kind === "restarted") return text;
+  if (isLate) return end === 0 ? `${text}, for ≥ ${duration(begin)}` : text;
+  return `${text}, for ${begin - end < 1000 ? "less than 1 s" : duration(begin - end)}`;
 }
 
 function makeLane() {
@@ -64,8 +59,7 @@ function fillLane(lane, changes, { period, known, now, rpcAddress, showsTimes })
     element.className = bar.kind;
     element.style.right = `${(100 * bar.end) / period}%`;
     element.style.width = `${(100 * (Math.min(bar.begin, period) - bar.end)) / period}%`;
-    // A tooltip cannot contain elements, so these two characters isolate the name.
-    element.title = `\u2068${printable(name)}\u2069: ${describeBar(bar, now)}`;
+    element.title = `${isolatedText(printable(name))}: ${describeBar(bar, now)}`;
   };
   setChildren(track, bars, () => make("i"), fillBar);
   const listed = showsTimes ? bars.filter((bar) => !bar.isOpen) : [];
@@ -85,7 +79,7 @@ function describeOutages(changes, now) {
   const sentences = [];
   const pause = changes.findLast(isPause);
   if (pause) {
-    const end = clock.format(now - pause.age_ms);
+    const end = clock(now - pause.age_ms);
     sentences.push(
       `This agent was paused or starved of CPU for ${duration(pause.length_ms)}, until ${end}.`,
       "Other members may have marked it as failed, and changes during a pause may appear late or not at all.",
@@ -125,13 +119,14 @@ function showTimeline(list, scope, isWanted) {
   chart.hidden = lanes.length === 0;
   chart.classList.toggle("thin", isThin);
   chart.style.setProperty("--thin", `${Math.min(8, THIN_HEIGHT / lanes.length)}px`);
-  const ticks = [1, 0.75, 0.5, 0.25].map((part) => clockWithoutZone.format(now - part * period));
-  ticks.push(clock.format(now));
+  const ticks = [1, 0.75, 0.5, 0.25].map((part) => clockWithoutZone(now - part * period));
+  ticks.push(clock(now));
   setChildren(find("#axis"), ticks, () => make("span"), setText);
   const fillZone = (element, [zone, itsLanes]) => {
     const [heading, body] = element.children;
     setText(heading, printable(zone) || (zones.length > 1 ? "No zone" : ""));
-    setChildren(body, itsLanes, makeLane, (lane, itsChanges) => fillLane(lane, itsChanges, scale));
+    setChildren(body, itsLanes, makeLane, (lane, own) => fillLane(lane, own, scale), ([first]) => first.name);
   };
-  setChildren(find("#lanes"), zones, () => make("div", "lanes", make("h3"), make("div", "lanes")), fillZone);
+  const makeZone = () => make("div", "lanes", make("h3"), make("div", "lanes"));
+  setChildren(find("#lanes"), zones, makeZone, fillZone, ([zone]) => zone);
 }
