@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use crate::support::{Agent, Directory, NO_LEAVE};
+use crate::support::{Agent, Directory, NO_LEAVE, STARTING, name_serf};
 
 #[test]
 fn the_banner_comes_before_the_log() {
@@ -11,8 +11,7 @@ fn the_banner_comes_before_the_log() {
     agent.wait_for("[INFO] serf: EventMemberJoin: bb 127.0.0.1");
     let (bind, rpc) = (agent.bind, &agent.rpc);
     let banner = format!(
-        "==> Starting Serf agent...\n\
-         ==> Starting Serf agent RPC...\n\
+        "{STARTING}\
          ==> Serf agent running!\n\
          \x20                     Node name: 'bb'\n\
          \x20                     Bind addr: '{bind}'\n\
@@ -21,6 +20,8 @@ fn the_banner_comes_before_the_log() {
          \x20                      Snapshot: false\n\
          \x20                       Profile: local\n\
          \x20   Message Compression Enabled: true\n\
+         \x20                      Protocol: native, unless it joins a Serf cluster\n\
+         \x20                        Web UI: off (needs -metrics-addr)\n\
          \n\
          ==> Log data will now stream in as it occurs:\n\
          \n\
@@ -28,6 +29,25 @@ fn the_banner_comes_before_the_log() {
     );
     assert!(agent.output.starts_with(&banner), "{}", agent.output);
     assert!(agent.output.contains("[INFO] agent: Serf agent starting\n"), "{}", agent.output);
+}
+
+#[test]
+fn the_banner_shows_the_protocol_and_the_web_ui() {
+    for wire in ["native", "serf"] {
+        let agent = Agent::start("a", &["-wire", wire, "-metrics-addr=127.0.0.1:0"]);
+        for line in [format!(" Protocol: {wire}\n"), format!(" Web UI: 'http://{}/'\n", agent.banner("Metrics"))] {
+            assert!(agent.output.contains(&line), "{}", agent.output);
+        }
+    }
+}
+
+#[test]
+fn the_banner_is_serfs_under_its_name() {
+    let agent = Agent::start_with(name_serf, "127.0.0.1", "bb", &["-metrics-addr=127.0.0.1:0"]);
+    let start = "==> Starting Serf agent...\n==> Starting Serf agent RPC...\n==> Serf agent running!\n";
+    let (banner, _) = agent.output.split_once("==> Log data").unwrap();
+    assert!(banner.starts_with(start) && banner.contains(" Wire format: serf\n"), "{banner}");
+    assert!(!banner.contains("Protocol") && !banner.contains("Web UI"), "{banner}");
 }
 
 #[test]

@@ -92,7 +92,7 @@ fn an_agent_waits_for_the_ports_and_files_of_its_predecessor() {
         let mut old = start();
         old.wait_for("Serf agent running!");
         let mut new = start();
-        new.wait_for("Starting Serf agent...");
+        new.wait_for("Starting swim agent");
         std::thread::sleep(Duration::from_millis(300));
         drop(old);
         new.wait_for("Serf agent running!");

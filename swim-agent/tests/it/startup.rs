@@ -2,7 +2,7 @@
 
 use std::net::{TcpListener, UdpSocket};
 
-use crate::support::{self, Agent, Directory, Finished, on_localhost, reserved, serf_command, swim, vectors};
+use crate::support::{self, Agent, Directory, Finished, STARTING, on_localhost, reserved, serf_command, swim, vectors};
 
 /// The files that Serf's agent read in the captured runs (`agent-start-errors.json`), without the parts that do not
 /// matter here.
@@ -26,6 +26,15 @@ fn banner<'a>(output: &'a str, what: &str) -> Option<&'a str> {
 /// Replaces every digit with a zero, because the output contains times, which differ from run to run.
 fn without_digits(text: &str) -> String {
     text.replace(|c: char| c.is_ascii_digit(), "0")
+}
+
+/// Serf's output, with the banner that our agent prints under its own name.
+fn with_own_banner(output: &str) -> String {
+    let added = "Enabled: true\n\
+                 \x20                      Protocol: native, unless it joins a Serf cluster\n\
+                 \x20                        Web UI: off (needs -metrics-addr)\n";
+    let output = output.replace("==> Starting Serf agent...\n", STARTING);
+    output.replace("==> Starting Serf agent RPC...\n", "").replace("Enabled: true\n", added)
 }
 
 /// In every captured run in which Serf's agent failed to start, our agent prints the same messages, word for word.
@@ -62,6 +71,9 @@ fn messages_as_captured() {
         let (bind, rpc) =
             (banner(&found.stdout, "Bind addr").unwrap_or(&bind), banner(&found.stdout, "RPC addr").unwrap_or(&rpc));
         let mut expected = swap(run["stdout"].as_str().unwrap(), bind, rpc);
+        if !is_terse {
+            expected = with_own_banner(&expected);
+        }
         for (case, user, flag) in [("addr_in_use", &bind_user, "-bind"), ("rpc_in_use", &rpc_user, "-rpc-addr")] {
             if name == case {
                 let port = user.local_addr().unwrap().port();
@@ -105,8 +117,8 @@ fn messages_of_our_own() {
         (&["-log-format=x"],                    "==> Invalid log format: x. Valid log formats are: [text json]\n"),
         (&["-metrics-addr=127.0.0.1"],          "==> Invalid metrics address: '127.0.0.1' has no port\n"),
         (&["-dev", "-metrics-addr=0.0.0.0:1"],  "==> -dev allows only loopback addresses, not -metrics-addr=0.0.0.0:1."),
-        (&[&in_use],                            "==> Starting Serf agent...\n==> Error starting metrics listener: listen tcp 127.0.0.1:"),
-        (&["-config-file", &names],             "==> Starting Serf agent...\n==> Failed to start the Serf agent: Error creating Serf: Node name contains characters other than letters, digits, dashes and dots: 'a b'\n"),
+        (&[&in_use],                            &format!("{STARTING}==> Error starting metrics listener: listen tcp 127.0.0.1:")),
+        (&["-config-file", &names],             &format!("{STARTING}==> Failed to start the Serf agent: Error creating Serf: Node name contains characters other than letters, digits, dashes and dots: 'a b'\n")),
         (&["-config-file", &facility],          "==> Syslog setup failed: invalid syslog facility: x\n"),
     ];
     for (arguments, message) in table {

@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::os::unix::net::UnixListener;
 
-use crate::support::{Agent, Directory, NO_AGENT, Running, command, run, swim};
+use crate::support::{Agent, Directory, NO_AGENT, Running, STARTING, command, run, swim};
 
 fn at(directory: &Directory) -> (std::path::PathBuf, String) {
     let path = directory.path().join("rpc");
@@ -88,7 +88,7 @@ fn a_stale_socket_is_replaced_and_a_living_one_is_not() {
     assert_eq!(
         refused(&flag),
         format!(
-            "==> Starting Serf agent...\n==> Error starting RPC listener: listen unix {}: bind: address already in use: \
+            "{STARTING}==> Error starting RPC listener: listen unix {}: bind: address already in use: \
              another agent listens there\n",
             path.display()
         )
