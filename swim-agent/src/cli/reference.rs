@@ -1,9 +1,15 @@
 //! Generates `docs/reference/commands.md` from the help texts.
 
+use crate::cli::connection::{RPC_ADDR, RPC_AUTH};
+use crate::cli::format::FORMAT;
 use crate::cli::{COMMANDS, Command};
+use crate::config::flags::Flag;
 
 /// These commands take the agent's flags, which have their own page.
 const WITH_SETTINGS: [&str; 2] = ["agent", "validate"];
+
+/// Most commands take these flags, so the page lists them once.
+const COMMON: [Flag; 3] = [FORMAT, RPC_ADDR, RPC_AUTH];
 
 const INTRODUCTION: &str = "\
 # Commands
@@ -21,6 +27,14 @@ pub(crate) fn page() -> String {
     let mut page = INTRODUCTION.to_owned();
     for Command { name, synopsis, .. } in COMMANDS {
         page += &format!("| [`{name}`](#swim-{name}) | {} |\n", markdown(synopsis));
+    }
+    page += "\n## Common flags\n\n`agent` and `validate` take [the agent's settings](settings.md). \
+        The other commands take these flags:\n\n";
+    for common in &COMMON {
+        let others = COMMANDS.iter().filter(|command| !WITH_SETTINGS.contains(&command.name));
+        let without = others.filter(|command| !command.flags.iter().any(|flag| is_same(flag, common)));
+        let names = Vec::from_iter(without.map(|command| format!("`{}`", command.name)));
+        page += &format!("{} Not for {}.\n", item(common), names.join(", "));
     }
     page.extend(COMMANDS.iter().copied().map(section));
     page
@@ -41,11 +55,17 @@ fn section(command: &Command) -> String {
     if WITH_SETTINGS.contains(name) {
         return text + "\n[Settings of the agent](settings.md) lists the flags.\n";
     }
-    text += "\n";
-    for flag in *flags {
-        text += &format!("- `-{}{}`: {}\n", flag.name, flag.hint, markdown(flag.help));
-    }
-    text
+    let own = flags.iter().filter(|flag| !COMMON.iter().any(|common| is_same(flag, common)));
+    let items = String::from_iter(own.map(|flag| item(flag) + "\n"));
+    if items.is_empty() { text } else { format!("{text}\n{items}") }
+}
+
+fn item(flag: &Flag) -> String {
+    format!("- `-{}{}`: {}", flag.name, flag.hint, markdown(flag.help))
+}
+
+fn is_same(flag: &Flag, other: &Flag) -> bool {
+    (flag.name, flag.hint, flag.help) == (other.name, other.hint, other.help)
 }
 
 /// Turns a help text into one line of Markdown. Flags become code, and other punctuation stays text.

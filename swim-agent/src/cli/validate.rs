@@ -18,7 +18,7 @@ pub(crate) const COMMAND: Command = Command {
 Checks the settings, keys and certificates as the agent would at startup.
 Takes the same flags as the 'agent' command, and reads each path argument
 like -config-dir. Warns about paths, addresses and seeds that would not work
-on this host.
+on this host. It does not check whether a port is free or a seed answers.
 
 The command opens no port, takes no lock and writes no file, so it can run
 alongside the agent. As the ExecReload of a systemd unit, it also fails if a
