@@ -1,4 +1,7 @@
 //! Changes this member's values, and the values file if there is one (docs/agent.md).
+//!
+//! With the default file, a change is published first, and changes that arrive during a write share the next write.
+//! With `-values-file`, changes are stored first, one at a time. Each write replaces the whole file.
 
 mod file;
 pub(crate) mod format;

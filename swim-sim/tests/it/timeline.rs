@@ -402,7 +402,7 @@ fn the_end_of_a_recording_is_counted() {
     });
 }
 
-/// The figures of docs/troubleshooting.md.
+/// The figures in the documentation of `TraceOptions::new`.
 #[test]
 #[ignore = "slow"]
 fn the_growth_of_a_recording() {
