@@ -2,20 +2,20 @@
 // A link can also bring a run in its fragment, which opens it without loading the page again.
 
 const FIELD = /^(check|version|members|seed|do)=/;
+/** The punctuation of the sentence around a link, such as `)` or an encoded `…`. No run needs it at its end. */
+const PUNCTUATION = /(?:%[89a-f][\da-f]|[^a-z\d=])+$/i;
 
 /** The run in the query, without the fields of others, such as the search. Empty if there is no run. */
 export function runInQuery() {
-  const fields = decoded(location.search).split("&");
-  return fields.filter((field) => FIELD.test(field)).join("&");
+  const query = decoded(location.search);
+  const fields = query.split("&").filter((field) => FIELD.test(field));
+  return isStump(query) ? query : fields.join("&").replace(PUNCTUATION, "");
 }
 
-/** Empty if the fragment is empty or names a heading. */
+/** Empty if the fragment is no run. It may then be the name of a heading, whole or damaged. */
 export function runInFragment() {
-  return namesHeading() ? "" : decoded(location.hash);
-}
-
-export function namesHeading() {
-  return document.getElementById(decoded(location.hash)) !== null;
+  const fragment = decoded(location.hash).replace(PUNCTUATION, "");
+  return fragment.includes("=") || (isStump(fragment) && runInQuery() === "") ? fragment : "";
 }
 
 export function showRun(link) {
@@ -24,6 +24,11 @@ export function showRun(link) {
 
 export function removeQuery() {
   history.replaceState(null, "", location.pathname + location.hash);
+}
+
+/** Whether this is what remains of a shared link that was cut within the name of its first field. */
+function isStump(text) {
+  return "check".startsWith(text);
 }
 
 /** A valid link is ASCII. Unlike `decodeURIComponent`, this does not throw if the link was cut within an escape. */

@@ -2,7 +2,7 @@
 
 import * as address from "./address.js";
 import { CURVES, drawChart } from "./chart.js";
-import { element, setText } from "./page.js";
+import { element, reveal, setText } from "./page.js";
 import { fillLegend, lineSymbol } from "./pen.js";
 import { Ring, SYMBOLS } from "./ring.js";
 import * as words from "./words.js";
@@ -81,8 +81,9 @@ export class Live {
       }
     }
     this.shown = address.runInQuery();
-    if (link && !address.namesHeading()) {
-      element("live").scrollIntoView();
+    // A heading or a search in a shared address only says where its sender has read on.
+    if (link) {
+      reveal(element("live"));
     }
   }
 
@@ -224,7 +225,7 @@ export class Live {
         curves[name] = staircase(side, action.age);
       }
       if (action && words.isDone(side)) {
-        outcomes.push(`With ${title}: ${words.result(action, side)}.`);
+        outcomes.push(`With ${title}: ${words.result(action, side)}. ${words.exempt(action, side, frame.members)}`);
       }
     }
     // Screen readers announce only this, and not each change of the counts.
@@ -241,7 +242,9 @@ export class Live {
     setText(part("result"), action ? words.result(action, side) : "");
     part("result").classList.toggle("wrong", this.countsAlarms && side.reached.length > 0);
     setText(part("packets"), action && !this.countsAlarms ? words.packets(side) : "");
-    setText(part("real"), real ? words.realAgents(name, real) : "");
+    // The real agents were measured with all members running, so their time gives way to the members that are not.
+    const exempt = action ? words.exempt(action, side, this.frame.members) : "";
+    setText(part("remark"), exempt || (real ? words.realAgents(name, real) : ""));
     setText(element(`${name}-view`), words.view(selected, this.frame.members[selected], side));
   }
 

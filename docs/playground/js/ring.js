@@ -78,10 +78,14 @@ export class Ring {
     pen.setOpacity(1);
 
     const reached = new Set(side.reached.map(([member]) => member));
+    const waiting = new Set(side.waiting);
+    for (const { member, took } of side.exempt.filter(({ reason }) => reason === "paused" && !countsAlarms)) {
+      (took === null ? waiting : reached).add(member);
+    }
     for (const [member, condition] of frame.members.entries()) {
       const response = countsAlarms
         ? { isWrong: reached.has(member) }
-        : { knows: reached.has(member), isWaiting: side.waiting.includes(member) };
+        : { knows: reached.has(member), isWaiting: waiting.has(member) };
       drawMember(pen, this.places[member], size, { condition, colour: this.colour, ...response });
       drawMark(pen, placeAt(member, radius + size + 9), side.reputations[member]);
     }

@@ -57,6 +57,43 @@ export function result(action, side) {
   return `${side.reached.length} of ${side.watched} ${deed}`;
 }
 
+/** What has become of the members that the result does not count. `conditions` says which members run now. */
+export function exempt(action, side, conditions) {
+  const groups = Map.groupBy(side.exempt, (it) => fateOf(it, conditions[it.member], isNews(action)));
+  const sentences = Array.from(groups, ([fate, group]) => {
+    const [is, was, has] = group.length === 1 ? ["is", "was", "has"] : ["are", "were", "have"];
+    const news = action.verb === "event" ? "got the event" : "caught up";
+    const took = Math.max(...group.map((it) => it.took));
+    const predicates = {
+      stopped: `${has} stopped`,
+      cut_off: `${is} cut off`,
+      earlier: "already listed it as failed",
+      paused: `${is} paused`,
+      resumed: `${was} paused`,
+      behind: `${was} paused, and ${has} not ${news} yet`,
+      late: `${was} paused, and ${news} after ${duration(took)}`,
+    };
+    return `${names(group.map((it) => it.member))} ${predicates[fate]}.`;
+  });
+  return sentences.join(" ");
+}
+
+function fateOf({ reason, took }, condition, hasNews) {
+  if (reason !== "paused" || condition === "paused") {
+    return reason;
+  }
+  if (!hasNews || took === 0) {
+    return "resumed";
+  }
+  return took === null ? "behind" : "late";
+}
+
+function names(members) {
+  const shown = members.slice(0, 4).map((member) => `n${member}`);
+  const rest = members.length - shown.length;
+  return new Intl.ListFormat("en-GB").format(rest > 0 ? [...shown, `${rest} more`] : shown);
+}
+
 export function packets(side) {
   return `${side.packets_needed} packets ${isDone(side) ? "until then" : "so far"}`;
 }
@@ -80,12 +117,12 @@ export function view(member, condition, side) {
   if (condition === "stopped") {
     return `n${member} has stopped.`;
   }
-  const withBelief = (belief) => side.view.flatMap((it, other) => (it === belief ? [`n${other}`] : []));
+  const withBelief = (belief) => side.view.flatMap((it, other) => (it === belief ? [other] : []));
   const parts = [`${withBelief("alive").length} alive`];
   for (const belief of ["suspected", "failed", "unknown"]) {
-    const names = withBelief(belief);
-    if (names.length > 0) {
-      parts.push(`${names.length} ${belief} (${names.slice(0, 4).join(", ")}${names.length > 4 ? ", …" : ""})`);
+    const members = withBelief(belief);
+    if (members.length > 0) {
+      parts.push(`${members.length} ${belief} (${names(members)})`);
     }
   }
   const refutations = side.refutations > 0 ? ` Its refutations: ${side.refutations}.` : "";

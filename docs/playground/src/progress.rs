@@ -1,6 +1,8 @@
 //! Measures how a cluster responds to the latest action: when each member has reached the goal, and with how many
 //! packets. The results do not depend on the sizes of the steps in which time passes.
 
+use serde::Serialize;
+
 use crate::Micros;
 use crate::cluster::{Belief, Cluster, News, Report};
 use crate::packets::Packet;
@@ -21,6 +23,28 @@ pub(crate) enum Goal {
     FalseAlarm([Vec<usize>; 2]),
 }
 
+/// Why a member does not count towards the result of an action.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Exemption {
+    /// It was paused at the time of the action, so its time says more about the pause than about the protocol.
+    Paused,
+    Stopped,
+    /// A cut separates it from the failed member, which it lists as failed anyway.
+    CutOff,
+    /// It listed the member as failed before the action, so its verdict is not a response.
+    Earlier,
+}
+
+/// A member that does not count towards the result.
+#[derive(Debug, Serialize)]
+pub(crate) struct Exempt {
+    member: usize,
+    reason: Exemption,
+    /// How long it has needed, if it was paused and has reached the goal.
+    took: Option<Micros>,
+}
+
 #[derive(Debug)]
 pub(crate) struct Progress {
     goal: Goal,
@@ -31,10 +55,11 @@ pub(crate) struct Progress {
     packets_needed: usize,
 }
 
-/// A member that is to reach the goal.
+/// A member that is to reach the goal, unless it is exempt.
 #[derive(Debug)]
 struct Watched {
     member: usize,
+    exemption: Option<Exemption>,
     /// Whether it lists each member as alive, as of its latest report.
     lists: Vec<bool>,
     /// How long it has needed.
@@ -42,19 +67,16 @@ struct Watched {
 }
 
 impl Progress {
-    /// Begins to watch these `members`, just after an action.
-    pub(crate) fn begin(goal: Goal, now: Micros, cluster: &Cluster, members: &[usize]) -> Self {
-        let watch = |&member| {
+    /// Begins to watch these `members`, just after an action. Only members without an exemption count.
+    pub(crate) fn begin(goal: Goal, now: Micros, cluster: &Cluster, members: &[(usize, Option<Exemption>)]) -> Self {
+        let watch = |&(member, exemption): &(usize, Option<Exemption>)| {
             let is_listed = |belief: &Belief| matches!(belief, Belief::Alive | Belief::Suspected);
             let lists = Vec::from_iter(cluster.beliefs(member).iter().map(is_listed));
             let took = goal.is_reached(member, &lists, None).then_some(0);
-            Watched { member, lists, took }
+            let is_earlier = matches!(goal, Goal::Failure(_)) && took.is_some();
+            Watched { member, exemption: exemption.or(is_earlier.then_some(Exemption::Earlier)), lists, took }
         };
-        let mut watched = Vec::from_iter(members.iter().map(watch));
-        if matches!(goal, Goal::Failure(_)) {
-            // An earlier verdict is not a response to this action.
-            watched.retain(|it| it.took.is_none());
-        }
+        let watched = Vec::from_iter(members.iter().map(watch));
         Self { goal, since: now, watched, packets: 0, packets_needed: 0 }
     }
 
@@ -84,27 +106,39 @@ impl Progress {
 
     /// The members that have reached the goal, each with its time, the quickest first.
     pub(crate) fn reached(&self) -> Vec<(usize, Micros)> {
-        let mut reached = Vec::from_iter(self.watched.iter().filter_map(|it| Some((it.member, it.took?))));
+        let mut reached = Vec::from_iter(self.counted().filter_map(|it| Some((it.member, it.took?))));
         reached.sort_by_key(|(_, took)| *took);
         reached
     }
 
     /// How long the last member has needed, once all have reached the goal.
     pub(crate) fn took(&self) -> Option<Micros> {
-        self.watched.iter().try_fold(0, |longest, it| Some(it.took?.max(longest)))
+        self.counted().try_fold(0, |longest, it| Some(it.took?.max(longest)))
     }
 
     /// The members that have not reached the goal yet.
     pub(crate) fn waiting(&self) -> Vec<usize> {
-        self.watched.iter().filter(|it| it.took.is_none()).map(|it| it.member).collect()
+        self.counted().filter(|it| it.took.is_none()).map(|it| it.member).collect()
     }
 
     pub(crate) fn watched(&self) -> usize {
-        self.watched.len()
+        self.counted().count()
+    }
+
+    pub(crate) fn exempt(&self) -> Vec<Exempt> {
+        let describe = |it: &Watched| {
+            let reason = it.exemption?;
+            Some(Exempt { member: it.member, reason, took: it.took.filter(|_| reason == Exemption::Paused) })
+        };
+        self.watched.iter().filter_map(describe).collect()
     }
 
     pub(crate) const fn packets_needed(&self) -> usize {
         self.packets_needed
+    }
+
+    fn counted(&self) -> impl Iterator<Item = &Watched> {
+        self.watched.iter().filter(|it| it.exemption.is_none())
     }
 }
 

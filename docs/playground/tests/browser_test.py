@@ -68,12 +68,22 @@ class Playground(BrowserTest):
             retype(page.locator(f"#pg-inputs [name={name}]"), str(value))
         self.press(page, "Measure")
 
-    def expect_same_run(self, address: str, link: str) -> Page:
-        """Opens an address as its receiver does, and compares the clusters with those of `link`."""
-        page = self.new_page()
+    def receive(self, address: str, **options) -> Page:
+        """Opens an address as its receiver does, and waits until nothing is left that could scroll the page."""
+        page = self.new_page(**options)
         page.goto(address)
         page.wait_for_selector("#pg-live[data-digests]")
-        expect(page.locator("#pg-notice")).to_be_empty()
+        if "search=" in address:
+            page.wait_for_selector("#mdbook-searchresults a", state="attached")
+        page.evaluate("document.fonts.ready.then(() => new Promise(requestAnimationFrame))")
+        return page
+
+    def expect_same_run(self, address: str, link: str) -> Page:
+        """Opens an address, and compares the clusters, which must be in view, with those of `link`."""
+        page = self.receive(address)
+        self.assertEqual(page.locator("#pg-notice").text_content(), "", address)
+        for part in page.locator("#pg-story, .ring").all():
+            expect(part).to_be_in_viewport(ratio=0.9)
         now, digests = self.stop_clock(page)
         self.assertEqual(digests, native_digests(link, now))
         return page
@@ -122,7 +132,7 @@ class Playground(BrowserTest):
         self.expect_both(page, "All 30 have the event after")
         manual = (SITE / "docs/performance.html").read_text(encoding="utf-8")
         for side in "serf", "native":
-            (time,) = re.findall(r"[\d.]+ ms", page.locator(f"#pg-{side} .real").inner_text())
+            (time,) = re.findall(r"[\d.]+ ms", page.locator(f"#pg-{side} .remark").inner_text())
             self.assertIn(f">{time}<", manual)
 
     def test_the_run_can_be_changed_and_repeated(self):
@@ -201,6 +211,78 @@ class Playground(BrowserTest):
         self.expect_same_run(f"{page.url}&utm_source=chat", link).close()
         page.go_back()
         self.assertEqual(self.stop_clock(page), before, "the run has not begun again")
+
+    def test_a_shared_address_with_a_section_shows_its_run_or_its_damage(self) -> None:
+        page = self.open("members=10&seed=5&do=0-kill-1")
+        self.press(page, "Copy link")
+        page.get_by_role("link", name="Convergence").last.click()
+        expect(page.locator("#convergence")).to_be_in_viewport()
+        expect(page.locator("#pg-story")).not_to_be_in_viewport()
+        with_section = page.url
+        page.close()
+        for address, screen in [
+            (with_section, {"width": 375, "height": 553}),
+            (with_section.replace("#", "&search=gossip#"), {"width": 1280, "height": 720}),
+        ]:
+            whole = self.receive(address, viewport=screen)
+            expect(whole.locator("#pg-story")).to_contain_text("n1 is killed")
+            expect(whole.locator("#pg-story")).to_be_in_viewport(ratio=0.9)
+            whole.close()
+            damaged = self.receive(address.replace("kill-1", "kill-2"), viewport=screen)
+            expect(damaged.locator("#pg-notice")).to_contain_text("cut short or changed")
+            expect(damaged.locator("#pg-notice")).to_be_in_viewport(ratio=0.9)
+            damaged.close()
+        expect(self.open("convergence").locator("#convergence")).to_be_in_viewport()
+
+    def test_an_intact_run_plays_whatever_happened_to_the_end_of_its_address(self) -> None:
+        link = "members=10&seed=5&do=0-kill-1"
+        page = self.open(link)
+        self.press(page, "Copy link")
+        shared = page.url
+        page.close()
+        for end in "#conver", "#c", "#convergence)", ")", ").", "”":
+            self.expect_same_run(shared + end, link).close()
+        self.expect_same_run(shared.replace("?", "#") + ")", link).close()
+
+        without_run = self.receive(f"{ADDRESS}#conver")
+        expect(without_run.locator("#pg-story")).to_have_text("n0 sends an event.")
+        expect(without_run.locator("#pg-notice")).to_be_empty()
+        for cut in shared.removesuffix("1") + ")", f"{ADDRESS}?che":
+            notice = self.receive(cut).locator("#pg-notice")
+            expect(notice).to_contain_text("cannot be played")
+            expect(notice).to_be_in_viewport(ratio=0.9)
+
+    def test_a_result_says_what_became_of_a_paused_member(self) -> None:
+        page = self.open("members=10&do=", viewport={"width": 375, "height": 553})
+        self.stop_clock(page)
+        self.press(page, "Pause 10 s")
+        page.select_option("#pg-member", "n1")
+        self.press(page, "Send an event")
+        self.expect_both(page, "n0 is paused.", " .remark")
+        place = page.locator("#pg-member").evaluate("it => it.offsetTop")
+        page.select_option("#pg-clock", "10 times as fast")
+        follow(page, urlsplit(page.url).query)
+        self.expect_both(page, re.compile(r"^n0 was paused, and got the event after \d\d\.\d s\.$"), " .remark")
+        self.expect_both(page, "All 9 have the event after")
+        expect(page.locator("#pg-outcome")).to_contain_text("n0 was paused, and got the event")
+        photograph(page, "paused-member")
+        for part in page.locator(".result, .remark").all():
+            expect(part).to_be_in_viewport(ratio=0.9)
+        self.assertEqual(page.locator("#pg-native .ring").evaluate(TOP_PIXEL), "11,107,184,255", "n0 knows")
+        self.assertEqual(page.locator("#pg-member").evaluate("it => it.offsetTop"), place)
+
+    def test_a_result_names_every_member_that_it_does_not_count(self) -> None:
+        page = self.open("members=10&do=")
+        self.stop_clock(page)
+        for actions, result, remark in [
+            ("0-unplug-3_0-event-0", "of 9 have the event", "n3 has stopped."),
+            ("0-pause-3_0-pause-4_0-kill-0", "0 of 7 know", "n3 and n4 are paused."),
+            ("0-cut_0-kill-1_0-kill-0", "0 of 5 know", "n1 has stopped. n7, n8 and n9 are cut off."),
+        ]:
+            follow(page, f"members=10&do={actions}")
+            self.expect_both(page, result)
+            self.expect_both(page, remark, " .remark")
+            expect(page.locator("#pg-native .remark")).to_be_in_viewport(ratio=0.9)
 
     def test_the_button_copies_a_link_to_the_run(self) -> None:
         page = self.open("members=10&seed=5&do=0-kill-1")

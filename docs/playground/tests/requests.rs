@@ -174,6 +174,17 @@ fn during_a_cut_only_the_own_side_counts() {
 }
 
 #[test]
+fn a_paused_member_is_followed_apart_from_the_result() {
+    let mut page = Page::open("members=10&do=0-stall-3_0-event-0");
+    let (during, after) = (page.frame(1_900_000, 0), page.frame(60 * SECOND, 0));
+    for side in [SERF, NATIVE] {
+        assert_eq!(during["sides"][side]["exempt"], json!([{ "member": 3, "reason": "paused", "took": null }]));
+        assert!(after["sides"][side]["exempt"][0]["took"].as_u64() >= Some(2 * SECOND));
+        assert_eq!((reached(&after, side), took(&after, side)), (9, took(&during, side)));
+    }
+}
+
+#[test]
 fn the_run_on_gossip_shows_rounds_beside_a_tree() {
     let frame = ready_made("Watch an event spread").frame(5 * SECOND, 0);
     assert!(took(&frame, SERF) > 200_000 && took(&frame, NATIVE) < 10_000);
