@@ -16,8 +16,11 @@
   const LENGTH_DISCOUNT = 0.75;
   /** The addresses and times in a pasted message would only match the manual's examples. */
   const FIGURES = /\d+(?:[.:/]\d+){2,}/g;
-  /** A query with one of these words is probably a message, for which the page on troubleshooting counts double. */
-  const TROUBLE = /\b(?:err|error|warn|warning|failed|cannot)\b/i;
+  /** A query with one of these words is probably a message, for which the page with that title counts double. */
+  const SIGNS_OF_MESSAGES = {
+    Troubleshooting: /\b(?:err|error|warn|warning|failed|cannot)\b/i,
+    "Log events": /\b(?:TRACE|DEBUG|INFO|WARN|ERR|ERROR)\b/,
+  };
 
   const stems = new Map();
   function stem(word) {
@@ -67,24 +70,35 @@
     return [...stems].filter(([word]) => word.startsWith(last)).map(([, term]) => term);
   }
 
+  /**
+   * BM25 gives a common word such as `members` hardly any weight, even in a title. So the command of that name comes
+   * first, then the sections with exactly that title, and then the rest.
+   */
+  function precedence(section, query) {
+    const title = section.title.toLowerCase();
+    const name = query.toLowerCase().replace(/\s+/g, " ");
+    return [name, `swim ${name}`].indexOf(title) + 1;
+  }
+
   let index;
   elasticlunr.Index.prototype.search = function (query) {
     const sections = Object.values(this.documentStore.docs);
     index ??= scoresByTerm(sections);
 
-    const isMessage = TROUBLE.test(query);
-    const text = isMessage ? query.replace(FIGURES, " ") : query;
+    const favoured = Object.keys(SIGNS_OF_MESSAGES).filter((page) => SIGNS_OF_MESSAGES[page].test(query));
+    const text = favoured.length > 0 ? query.replace(FIGURES, " ") : query;
     const totals = new Map();
     for (const term of new Set([...termsOf(text), ...completions(text, index)])) {
       const scores = index.get(term) ?? new Map();
       const rarity = Math.log(1 + (sections.length - scores.size + 0.5) / (scores.size + 0.5));
       const weight = term.includes(" ") ? PAIR_WEIGHT : 1;
       for (const [section, score] of scores) {
-        const boost = isMessage && section.breadcrumbs.startsWith("Troubleshooting") ? 2 : 1;
+        const boost = favoured.some((page) => section.breadcrumbs.startsWith(page)) ? 2 : 1;
         add(totals, section, rarity * weight * boost * score);
       }
     }
-    return [...totals].sort((one, other) => other[1] - one[1]).map(([doc]) => ({ ref: doc.id, doc }));
+    const results = Array.from(totals, ([doc, score]) => ({ ref: doc.id, doc, score, rank: precedence(doc, query) }));
+    return results.sort((one, other) => other.rank - one.rank || other.score - one.score);
   };
 
   // mdBook searches only after a key, so it would ignore text that is pasted from a menu.

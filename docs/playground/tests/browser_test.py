@@ -29,6 +29,12 @@ TOP_PIXEL = """ring => {
     return [...ring.getContext("2d").getImageData(ring.width / 2, y, 1, 1).data].join();
 }"""
 
+# The highlights of a search: their texts, and whether each is a whole word.
+MARKS = r"""() => [...document.querySelectorAll("mark")].map(mark => {
+    const around = (mark.previousSibling?.data?.at(-1) ?? "") + (mark.nextSibling?.data?.at(0) ?? "");
+    return [mark.textContent.toLowerCase(), !/\w/.test(around)];
+})"""
+
 
 def native_digests(link, now):
     requests = [{"open": link}, {"advance": {"until": now, "selected": 0}}]
@@ -515,15 +521,26 @@ class Search(BrowserTest):
         page.wait_for_selector("#mdbook-searchresults a")
         return page
 
-    def expect_among_first_three(self, page: Page, query: str, section: str) -> None:
-        """`section` is a page and a heading, such as `settings.html#bind`."""
+    def search(self, page: Page, query: str) -> list[str]:
+        """Returns the results, each as a page and a heading, such as `settings.html#bind`."""
         page.fill("#mdbook-searchbar", query)
         page.keyboard.press("End")
         expect(page.locator("#mdbook-searchresults-header")).to_contain_text(f"'{query}'")
         links = page.locator("#mdbook-searchresults a").evaluate_all("links => links.map(link => link.href)")
-        found = [f"{Path(link.path).name}#{link.fragment}" for link in map(urlsplit, links[:3])]
+        return [f"{Path(link.path).name}#{link.fragment}" for link in map(urlsplit, links)]
+
+    def expect_among_first_three(self, page: Page, query: str, section: str) -> None:
+        found = self.search(page, query)[:3]
         with self.subTest(query):
             self.assertIn(section, found)
+            expect(page.locator("#mdbook-searchresults a").nth(found.index(section))).to_be_in_viewport(ratio=0.9)
+
+    def follow_result(self, query: str, section: str) -> Page:
+        page = self.open("start")
+        position = self.search(page, query).index(section)
+        page.locator("#mdbook-searchresults a").nth(position).click()
+        page.wait_for_url(re.compile("highlight="))
+        return page
 
     def test_every_command_is_found(self) -> None:
         page = self.open("reference/commands")
@@ -531,9 +548,14 @@ class Search(BrowserTest):
         self.assertLess({"get", "why"}, set(commands))
         for command in commands:
             self.expect_among_first_three(page, f"swim {command}", f"commands.html#swim-{command}")
-            page.fill("#mdbook-searchbar", command)
-            section = f"commands.html?highlight={command}#swim-{command}"
-            expect(page.locator(f"#mdbook-searchresults a[href$='{section}']")).to_be_visible()
+            self.expect_among_first_three(page, command, f"commands.html#swim-{command}")
+
+    def test_the_key_of_a_setting_leads_to_it(self) -> None:
+        page = self.open("reference/settings")
+        keys = page.locator("main h3").evaluate_all("headings => headings.map(it => [it.textContent, it.id])")
+        self.assertIn(["tags", "tags"], keys)
+        for key, setting in keys:
+            self.expect_among_first_three(page, key, f"settings.html#{setting}")
 
     def test_every_flag_leads_to_its_setting(self) -> None:
         page = self.open("reference/settings")
@@ -565,6 +587,59 @@ class Search(BrowserTest):
             ("Error installing key", "rpc.html#install-key-use-key-remove-key"),
         ]:
             self.expect_among_first_three(page, message, section)
+
+    def test_every_logged_warning_leads_to_its_event(self) -> None:
+        page = self.open("reference/log-events")
+        rows = page.locator("main tbody tr").evaluate_all(
+            "rows => rows.map(row => [row.querySelector('h3').id, row.innerText])"
+        )
+        warnings = [(event, text) for event, text in rows if re.search("WARN|ERROR", text)]
+        quoted = [(event, it) for event, text in warnings for it in re.findall(r'^"(.*)"$', text, re.MULTILINE)]
+        self.assertGreater(len(quoted), 40)
+        # In these messages, a field supplies the words that tell them from others.
+        fields = {
+            "key_change_failed": "install key",
+            "tls_list_foreign": "crl.pem: a CRL is not signed by any trusted CA, and may have no effect",
+        }
+        for event, message in quoted:
+            text = message.replace("…", fields.get(event, "web-1"), 1).replace("…", "web-1")
+            line = f"2027/01/09 10:00:01 [WARN] memberlist: {text}"
+            self.expect_among_first_three(page, line, f"log-events.html#{event}")
+
+    def test_a_pasted_error_leads_to_its_text_and_highlights_whole_words(self) -> None:
+        line = "2027/01/09 10:00:01 [WARN] memberlist: Was able to connect to a but other probes failed, network may be"
+        page = self.follow_result(f"{line} misconfigured", "log-events.html#only_stream_answers")
+        row = page.locator("tr", has=page.locator("#only_stream_answers"))
+        expect(row).to_be_in_viewport(ratio=0.9)
+        self.assertGreaterEqual(row.bounding_box()["y"], page.locator("#mdbook-menu-bar").bounding_box()["height"])
+        expect(row.locator("mark", has_text="misconfigured")).to_be_in_viewport()
+        photograph(page, "pasted-error")
+        for _ in "as it was loaded", "after a click on a heading":
+            marks = page.evaluate(MARKS)
+            self.assertEqual({text for text, is_whole in marks if not is_whole}, set())
+            self.assertEqual({text for text, _ in marks} & {"a", "to", "be", "but"}, set())
+            page.locator("main h1 a").click()
+        page.locator("mark").first.click()
+        expect(page.locator("mark")).to_have_count(0)
+
+    def test_highlights_follow_the_forms_of_a_word(self) -> None:
+        for query, section, marked in [
+            ("swim why", "commands.html#swim-why", "swim why"),
+            ("why", "commands.html#swim-why", "why"),
+            ("leaders", "commands.html#swim-leader", "leader"),
+            ("-stall-tol", "settings.html#stall_tolerance", "stall-tolerance"),
+        ]:
+            page = self.follow_result(query, section)
+            below = page.locator(f"[id='{section.partition('#')[2]}']").locator("xpath=. | following-sibling::*")
+            expect(below.locator("mark", has_text=re.compile(f"^{marked}$")).first).to_be_in_viewport()
+            page.close()
+
+    def test_results_emphasise_only_the_words_of_the_query(self) -> None:
+        page = self.open("start")
+        self.search(page, "a  snapshot")
+        emphasised = page.locator("#mdbook-searchresults em")
+        expect(emphasised.first).to_be_in_viewport()
+        self.assertEqual([word for word in emphasised.all_text_contents() if "snapshot" not in word.lower()], [])
 
     def test_text_that_is_pasted_without_a_key_is_searched(self) -> None:
         page = self.open("start")
