@@ -6,6 +6,8 @@ export const element = (name) => document.getElementById(`pg-${name}`);
 export function reveal(target) {
   document.querySelector("#mdbook-search-toggle[aria-expanded=true]")?.click();
   target.scrollIntoView();
+  // After a jump upwards, mdBook leaves its menu bar in the middle of the page until a second scroll event.
+  document.dispatchEvent(new Event("scroll"));
 }
 
 /** Leaves an unchanged text alone, so that it can be selected, and is not announced again. */

@@ -272,6 +272,7 @@ class Playground(BrowserTest):
         self.expect_both(page, "All 9 have the event after")
         expect(page.locator("#pg-outcome")).to_contain_text("n0 was paused, and got the event")
         photograph(page, "paused-member")
+        self.assertLess(page.locator("#mdbook-menu-bar").bounding_box()["y"], 1, "the bar covers no result")
         for part in page.locator(".result, .remark").all():
             expect(part).to_be_in_viewport(ratio=0.9)
         self.assertEqual(page.locator("#pg-native .ring").evaluate(TOP_PIXEL), "11,107,184,255", "n0 knows")
