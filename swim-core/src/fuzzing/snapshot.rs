@@ -4,7 +4,8 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use crate::serf::snapshot::{LINE_SHOWN_MAX, Record, Restored};
+use crate::serf::snapshot::record::LINE_SHOWN_MAX;
+use crate::serf::snapshot::{Record, Restored};
 use crate::{Config, Instant, Node};
 
 /// Reads the input as a snapshot, writes it again, and restores a node from it.

@@ -4,7 +4,8 @@
 use alloc::borrow::Cow;
 use alloc::vec::Vec;
 
-use super::{Record, parse_time, push_display, token};
+use super::record::{Record, parse_time, push_display};
+use super::token;
 use crate::ids::{Generation, Name};
 use crate::wire::serf::event_log::LogId;
 
