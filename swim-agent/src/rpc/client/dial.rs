@@ -45,16 +45,15 @@ pub(super) fn dial(address: &str, patience: Duration) -> Result<Box<dyn Stream>,
 }
 
 fn dial_tcp(address: &str, patience: Duration) -> Result<TcpStream, ClientError> {
-    let dial = |text: String| ClientError::Dial(text, io::ErrorKind::InvalidInput);
     let Some((host, port)) = address.rsplit_once(':').filter(|(host, _)| !host.contains(':') || host.ends_with(']'))
     else {
         let why = if address.contains(':') { "too many colons" } else { "missing port" };
-        return Err(dial(format!("dial tcp: address {address}: {why} in address")));
+        return Err(ClientError::Address(format!("dial tcp: address {address}: {why} in address")));
     };
     if port.parse::<u16>().is_err() {
         let number = !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit());
         let fault = if number { format!("{port}: invalid port") } else { format!("tcp/{port}: unknown port") };
-        return Err(dial(format!("dial tcp: address {fault}")));
+        return Err(ClientError::Address(format!("dial tcp: address {fault}")));
     }
 
     // As in Go, an empty host means the local machine.
