@@ -114,6 +114,8 @@ impl Elections {
             entry.leader.end_work(token);
             entry.working.take_if(|working| *working == token);
         }
+        // The seat may now be spent.
+        self.is_recalled.send_if_modified(|is_recalled| *is_recalled);
     }
 
     /// Ends the leases of all clients, and waits for their work. After a leave, this member could no longer tell the
@@ -128,12 +130,24 @@ impl Elections {
         }
     }
 
+    /// Why [`Agent::take_seat`] gives none.
+    pub(crate) fn why_no_seat(&self) -> &'static str {
+        if *self.is_recalled.borrow() { STOPPING } else { "another client of this agent takes part in the election" }
+    }
+
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {
         self.by_name.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Seat {
+    /// Whether it only keeps the lead from others, while the agent waits for the work of another election.
+    pub(crate) fn is_spent(&self) -> bool {
+        let elections = &self.agent.elections;
+        let is_recalled = *elections.is_recalled.borrow();
+        is_recalled && self.leader.is_local() && elections.lock().get(&self.name).is_some_and(|it| it.working.is_none())
+    }
+
     /// The token and the rest of the lease, or why the client's work must not run.
     pub(crate) fn lease(&self) -> Result<(u64, Duration), String> {
         let elections = &self.agent.elections;
@@ -160,7 +174,7 @@ impl Drop for Seat {
 }
 
 impl Agent {
-    /// Enters an election for a client. `None` while another client takes part in it.
+    /// Enters an election for a client. `None` while another client takes part in it, or if the agent is stopping.
     pub(crate) fn take_seat(self: &Arc<Self>, name: &str, size: u64, role: Role) -> Result<Option<Seat>, String> {
         let (name, size) = parse_one(&format!("{name}:{size}"), |_| {})?;
         let config = self.cluster.config();
@@ -179,6 +193,7 @@ impl Agent {
                 Err(format!("the agent's settings have the election '{name}'. Remove it there, or choose another name"))
             }
             Some(_) => Ok(None),
+            None if *self.elections.is_recalled.borrow() => Ok(None),
             None => {
                 let leader = self.cluster.elect_as(&name, size, Some(role));
                 elections.insert(name.clone(), Entry { size, leader: leader.clone(), role: Some(role), working: None });
@@ -265,8 +280,8 @@ fn with_remedy(problem: &ElectionProblem, voters: &[Voter]) -> String {
 }
 
 const STOPPING: &str = "the agent is stopping";
-/// A stop waits no longer for the work of clients, so that a service manager does not lose its patience.
-const RECALL_MAX: Duration = Duration::from_secs(10);
+/// A stop waits no longer for the work of clients. The leave may then take 5 s, and service managers kill after 10 s.
+const RECALL_MAX: Duration = Duration::from_secs(4);
 const KILL_TAKES: Duration = Duration::from_millis(200);
 const FORCE_LEAVE: &str = "Run 'swim force-leave' for each member that is gone for good";
 pub(crate) const GRACE_MAX: Duration = Duration::from_hours(1);

@@ -13,7 +13,7 @@ use crate::rpc::session::{Session, SessionError};
 
 /// A session's part in an election.
 pub(super) struct Tenancy {
-    /// `None` while another session has it.
+    /// `None` while another session has it, or if the agent is stopping.
     seat: Option<Seat>,
     /// The last reply's token with the end of its lease, or its reason.
     told: Result<(u64, Instant), String>,
@@ -55,12 +55,13 @@ impl Session {
 
         let (mut is_due, mut recall) = (false, self.agent.elections.is_recalled.subscribe());
         tenancy.told = loop {
+            tenancy.seat.take_if(|seat| seat.is_spent());
             let changed = tenancy.seat.as_ref().map(|seat| seat.leader.next_change());
             // Read the clock before the lease, so that a pause in between shortens it.
             let now = Instant::now();
             let standing = match &tenancy.seat {
                 Some(seat) => seat.lease().map(|(token, left)| (token, now + left)),
-                None => Err("another client of this agent takes part in the election".to_owned()),
+                None => Err(self.agent.elections.why_no_seat().to_owned()),
             };
             if is_due || !tenancy.has_told(&standing) {
                 break standing;

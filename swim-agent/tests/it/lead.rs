@@ -121,6 +121,27 @@ fn an_agent_that_stops_waits_for_the_command_so_that_the_successor_need_not() {
 }
 
 #[test]
+fn a_command_that_is_slow_to_stop_does_not_hold_up_another_election() {
+    let a = agent("a", &[]);
+    let [b, c] = ["b", "c"].map(|name| agent(name, &[&format!("-join={}", a.bind)]));
+    let rpc = format!("-rpc-addr={}", b.rpc);
+    let deaf = ["sh", "-c", "trap '' TERM; echo runs; exec sleep 600"];
+    let mut slow = Running::start(&[&["lead", &rpc, "-grace=4s", "slow:1", "--"][..], &deaf].concat());
+    let daemon = ["sh", "-c", "echo runs job $SWIM_TOKEN; exec sleep 600"];
+    let _witness = lead(&a, "job:3", &[]);
+    let mut active = lead(&b, "job:3", &daemon);
+    let first = token(&mut active);
+    let mut standby = lead(&c, "job:3", &daemon);
+    standby.wait_for("b leads");
+    slow.wait_for("runs");
+
+    b.signal("TERM");
+    assert!(token(&mut standby) > first);
+    let listed = a.swim("members", &["-name=b"]).stdout;
+    assert!(listed.contains("alive"), "the successor has waited for the leave: {listed}");
+}
+
+#[test]
 fn a_participant_without_lead_is_named() {
     let a = agent("a", &["-election=job:2"]);
     let b = agent("b", &[&format!("-join={}", a.bind)]);
@@ -169,4 +190,15 @@ fn commands_that_wait_for_the_agent_refuse_an_address_that_can_never_work() {
         let output = format!("{}{}", said.stdout, said.stderr);
         assert!(said.code == Some(1) && output.contains("missing port"), "{said:?}");
     }
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+#[ignore = "namespaces: needs a network namespace and iproute2"]
+fn a_blackhole_route_is_no_malformed_address() {
+    let script = r#"
+ip route add blackhole 10.9.9.0/24
+timeout 2 "$swim" lead -rpc-addr=10.9.9.1:7373 job:3 >/dev/null 2>&1 || echo $?
+"#;
+    assert_eq!(crate::faults::in_a_network_of_its_own(script), ["met", "124"]);
 }
