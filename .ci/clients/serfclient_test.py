@@ -69,7 +69,9 @@ class Agent(unittest.TestCase):
         self.expect(connection.call("stats", expect_body=False), "Handshake required")
 
     def test_auth_without_a_token(self):
-        self.expect(self.client.connection.auth("x"), "Invalid authentication token")
+        # Unlike Serf, swim lets clients get their token before the agent does.
+        is_serf = PROGRAM.endswith("/serf")
+        self.expect(self.client.connection.auth("x"), "Invalid authentication token" if is_serf else "")
 
     def test_members(self):
         [member] = self.expect(self.client.members())["Members"]

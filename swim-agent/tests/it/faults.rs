@@ -363,7 +363,7 @@ key=$("$swim" keygen)
 echo "[\"$key\"]" >disk/keys
 echo '{}' >disk/tags
 cp -r disk before
-"$swim" agent -profile=local -node=d -bind=127.0.0.4 -rpc-addr="unix:$PWD/d" \
+"$swim" agent -profile=local -node=d -bind=127.0.0.4:0 -rpc-addr="unix:$PWD/d" \
     -tags-file=disk/tags -keyring-file=disk/keys >d.log 2>&1 &
 until [ -S d ]; do sleep 0.1; done
 mount -o remount,ro disk

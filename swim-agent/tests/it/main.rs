@@ -23,9 +23,9 @@ mod deployment;
 #[cfg(target_os = "linux")] // Multicast on the loopback interface works only there.
 mod discovery;
 mod documented;
-#[cfg(target_os = "linux")]
 #[cfg(unix)]
 mod environment;
+#[cfg(target_os = "linux")]
 mod failed_joins;
 #[cfg(unix)]
 mod failures;
@@ -47,8 +47,8 @@ mod json;
 #[cfg(unix)]
 mod key_file;
 #[cfg(unix)]
-#[cfg(unix)]
 mod lead;
+#[cfg(unix)]
 mod leader;
 mod life;
 #[cfg(target_os = "linux")]
