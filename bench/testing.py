@@ -60,7 +60,9 @@ class Version:
         return crate
 
     def service(self, files: dict[str, str], dev_dependencies: str = "") -> Path:
-        manifest = replaced(self.block("# Cargo.toml"), "[dev-dependencies]\n", "[dev-dependencies]\n" + dev_dependencies)
+        manifest = replaced(
+            self.block("# Cargo.toml"), "[dev-dependencies]\n", "[dev-dependencies]\n" + dev_dependencies
+        )
         set_up = {"Cargo.toml": PACKAGE.format("service") + manifest, ".cargo/config.toml": self.block("# .cargo/")}
         return self.crate("service", set_up | {"src/lib.rs": ""} | files)
 
@@ -73,7 +75,7 @@ def replaced(text: str, old: str, new: str) -> str:
 
 def run(folder: Path, *command: str | Path, **variables: str) -> tuple[float, str]:
     """Returns the processor time in seconds, and the output."""
-    environment = {name: value for name, value in os.environ.items() if not name.startswith(("CARGO_TARGET", "RUSTFLAGS"))}
+    environment = {name: value for name, value in os.environ.items() if name not in ("CARGO_TARGET_DIR", "RUSTFLAGS")}
     before = resource.getrusage(resource.RUSAGE_CHILDREN)
     done = subprocess.run(command, cwd=folder, env=environment | variables, capture_output=True, text=True, check=False)
     after = resource.getrusage(resource.RUSAGE_CHILDREN)
@@ -84,7 +86,8 @@ def run(folder: Path, *command: str | Path, **variables: str) -> tuple[float, st
 
 def build_tests(crate: Path, *arguments: str) -> dict[str, str]:
     _, output = run(crate, "cargo", "test", "--no-run", "--message-format=json-render-diagnostics", *arguments)
-    return {it["target"]["name"]: it["executable"] for it in map(json.loads, output.splitlines()) if it.get("executable")}
+    messages = map(json.loads, output.splitlines())
+    return {it["target"]["name"]: it["executable"] for it in messages if it.get("executable")}
 
 
 def tests(version: Version, today: Version) -> Rows:
@@ -157,8 +160,8 @@ def compare(folder: Path, commit: str, parts: list[str]) -> None:
     for part in parts:
         before = dict(PARTS[part](old, today))
         for row, value in PARTS[part](today, today):
-            cells = f"{before[row]:.4g} | {value:.4g} | {value / before[row]:.2f}" if row in before else f"| {value:.4g} |"
-            print(f"| {row} | {cells} |", flush=True)
+            earlier, ratio = (f"{before[row]:.4g}", f"{value / before[row]:.2f}") if row in before else ("", "")
+            print(f"| {row} | {earlier} | {value:.4g} | {ratio} |", flush=True)
 
 
 def main() -> None:
