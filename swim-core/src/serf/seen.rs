@@ -57,12 +57,14 @@ impl SeenEvents {
         let Some(new) = origin.filter(|_| count > 0).map(|origin| Run::of(origin, count)) else { return count };
 
         // A report can overlap several runs, and follow later events.
-        let mut whole = new.clone();
+        let (mut whole, runs) = (new.clone(), self.runs.len());
         for run in self.runs.extract_if(.., |run| run.touches(&new)) {
             count = count.saturating_sub(run.overlap(&new));
             (whole.first, whole.end) = (whole.first.min(run.first), whole.end.max(run.end));
         }
-        self.make_room(&whole.member);
+        if self.runs.len() == runs {
+            self.make_room(&whole.member);
+        }
         self.runs.push(whole);
         count
     }

@@ -51,6 +51,7 @@ fn what_an_end_says_about_the_peer() {
         if farewell {
             scene.1.on_farewell(id);
         }
+        assert_eq!(scene.1.carries_to(id), (!farewell).then_some(peer), "nothing is repeated for a peer that stops");
         assert_eq!((scene.1.end(&mut scene.0.cx(), id, end), scene.1.len()), (says, 0), "{source} {end:?}");
     }
 }
