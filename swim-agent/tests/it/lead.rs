@@ -121,6 +121,19 @@ fn an_agent_that_stops_waits_for_the_command_so_that_the_successor_need_not() {
 }
 
 #[test]
+fn an_agent_leaves_without_waiting_for_a_long_grace() {
+    let a = agent("a", &[]);
+    let mut b = agent("b", &[&format!("-join={}", a.bind)]);
+    let rpc = format!("-rpc-addr={}", b.rpc);
+    let deaf = ["sh", "-c", "trap '' TERM; echo runs; exec sleep 600"];
+    let mut slow = Running::start(&[&["lead", &rpc, "-grace=1h", "slow:1", "--"][..], &deaf].concat());
+    slow.wait_for("runs");
+    b.signal("TERM");
+    assert_eq!(b.ended(), Some(0));
+    a.members_until(|listed| listed.contains("left"));
+}
+
+#[test]
 fn a_command_that_is_slow_to_stop_does_not_hold_up_another_election() {
     let a = agent("a", &[]);
     let [b, c] = ["b", "c"].map(|name| agent(name, &[&format!("-join={}", a.bind)]));
@@ -185,10 +198,13 @@ fn what_is_missing_is_named() {
 
 #[test]
 fn commands_that_wait_for_the_agent_refuse_an_address_that_can_never_work() {
+    let too_long = format!("unix:/{}", "x".repeat(200));
     for (command, argument) in [("lead", "job:3"), ("watch", "-format=json"), ("ready", "-timeout=1h")] {
-        let said = swim(&[command, "-rpc-addr=127.0.0.1", argument]);
-        let output = format!("{}{}", said.stdout, said.stderr);
-        assert!(said.code == Some(1) && output.contains("missing port"), "{said:?}");
+        for (address, cause) in [("127.0.0.1", "missing port"), (&too_long, "dial unix")] {
+            let said = swim(&[command, &format!("-rpc-addr={address}"), argument]);
+            let output = format!("{}{}", said.stdout, said.stderr);
+            assert!(said.code == Some(1) && output.contains(cause), "{said:?}");
+        }
     }
 }
 

@@ -76,6 +76,13 @@ fn dial_tcp(address: &str, patience: Duration) -> Result<TcpStream, ClientError>
 }
 
 fn dial_unix(path: &str, patience: Duration) -> Result<socket2::Socket, ClientError> {
-    platform::dial_unix(path, patience)
-        .map_err(|error| ClientError::Dial(format!("dial unix {path}: connect: {}", io_text(&error)), error.kind()))
+    platform::dial_unix(path, patience).map_err(|error| {
+        let text = format!("dial unix {path}: connect: {}", io_text(&error));
+        // The path is empty or too long.
+        if error.kind() == io::ErrorKind::InvalidInput {
+            ClientError::Address(text)
+        } else {
+            ClientError::Dial(text, error.kind())
+        }
+    })
 }
