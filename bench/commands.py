@@ -22,6 +22,7 @@ sys.dont_write_bytecode = True
 from agent import PATIENCE, PORT, ROOT, Agent, Bench
 from rig.agent import new_key
 from rig.cleanup import scratch
+from rig.process import Process
 from rig.waiting import Stuck
 
 KINDS = ("serf", "swim")
@@ -160,6 +161,59 @@ def other_commands(bench: Bench, size: int) -> Rows:
     yield "`force-leave -prune`", command(first, "force-leave", "-prune", last.name)
 
 
+def requests(bench: Bench, size: int) -> Rows:
+    handlers = ["-event-handler=query:get=echo ok", "-event-handler=query:fail=exit 3"]
+    first, *_, last = cluster(bench, "swim", size, lambda _: handlers)
+    time.sleep(2)
+
+    def fail(expected: int, *flags: str) -> None:
+        done = first.run("query", *flags, "fail")
+        if (done.stdout + done.stderr).count("exit status 3") != expected:
+            raise Stuck(f"the query does not report {expected} failures: {done}")
+
+    yield "`query -node`", command(first, "query", f"-node={last.name}", "get")
+    yield "`query -node` whose handler fails", timed(lambda: fail(1, f"-node={last.name}"))
+    yield "`query` whose handlers all fail", timed(lambda: fail(size))
+
+
+def handover(bench: Bench, size: int) -> Rows:
+    """All members take part in the election."""
+    agents = cluster(bench, "swim", size, lambda _: [f"-snapshot=snapshot-{bench.next_host}"])
+    starts = bench.directory / "starts"
+    starts.write_text("")
+    daemon = ["sh", "-c", 'echo $PPID >> "$0"; exec sleep 600', starts]
+    lines = ([it.program, "lead", f"-rpc-addr={it.rpc_address}", f"job:{size}", "--", *daemon] for it in agents)
+    leads = {it.pid: it for it in (Process(line, log=bench.directory / "lead.log") for line in lines)}
+    try:
+        wait("a command runs", lambda: starts.stat().st_size > 0)
+        time.sleep(5)
+        leader = leads[int(starts.read_text().split()[-1])]
+        yield "`lead` is stopped, until the next command runs", until_handled(bench, "starts", 1, leader.terminate)
+    finally:
+        for lead in leads.values():
+            lead.kill()
+            lead.wait()
+
+
+def departures(bench: Bench, size: int) -> Rows:
+    """All members but two leave while a handler is busy, and its agent is killed."""
+    busy = bench.directory / "busy"
+    busy.touch()
+    script = "while [ -e busy ]; do sleep 0.1; done; [ $SERF_EVENT = member-leave ] && sed 's/.*//' >> leaves; true"
+    own = [f"-snapshot=snapshot-{bench.next_host}", f"-event-handler=*={script}"]
+    reader, _, *others = cluster(bench, "swim", size, lambda number: [] if number else own)
+    # The busy run must be that of the joins, because it outlives the agent.
+    time.sleep(4)
+    for other in others:
+        other.process.terminate()
+    bench.until([reader], lambda agent: agent.rpc.serf("left") == len(others))
+    time.sleep(5)
+    reader.kill()
+    busy.unlink()
+    seconds = until_handled(bench, "leaves", len(others), lambda: reader.launch(reader.program))
+    yield "`agent`, until a handler has got the leaves that its last process had not taken", seconds
+
+
 def shown(seconds: float) -> str:
     return f"{seconds * 1e3:.0f} ms" if seconds < 1 else f"{seconds:.1f} s"
 
@@ -179,7 +233,8 @@ def main() -> None:
 
     scenes: list[tuple[str, Callable[..., Rows], int | str]]
     if options.others:
-        scenes = [(f"{size} members", other_commands, size) for size in (3, 30)]
+        others = (other_commands, requests, handover, departures)
+        scenes = [(f"{size} members", part, size) for part in others for size in (3, 30)]
     else:
         parts = (in_a_cluster, with_a_silent_seed, with_a_late_seed, alone)
         scenes = [(kind, part, kind) for part in parts for kind in KINDS]

@@ -29,7 +29,8 @@ CALM = 2.0  # seconds
 PACE = 0.001  # seconds between two queries with a tag filter
 TIMEOUT = 2  # seconds that each of them waits for its answer
 CONNECTIONS = 16  # that share them, because an agent allows 512 running queries for each
-KINDS = ["named", "broadcast", "tag"]
+REQUESTS = ["named", "failing"]
+KINDS = [*REQUESTS, "broadcast", "tag"]
 NATS_PORT = 4222
 SERF_SIZE = 12
 MANIFEST = """
@@ -144,7 +145,7 @@ def through_rpc(bench: Bench, client: Path, version: str, kind: str, size: int, 
     askers = [BlockingRpc((agents[0].ip, agent.RPC_PORT), PATIENCE) for _ in range(CONNECTIONS)]
     owners = [it.rpc for it in (agents if kind == "broadcast" else agents[-1:])]
     owners[-1].call("tags", {"Tags": {"role": "owner"}})
-    for owner in owners if kind != "named" else []:
+    for owner in owners if kind not in REQUESTS else []:
         owner.call("stream", {"Type": "query"})
     time.sleep(CALM)
     before = datagrams()
@@ -159,7 +160,7 @@ def through_rpc(bench: Bench, client: Path, version: str, kind: str, size: int, 
         rate, requests, lost = in_turn(askers[0], owners, query, seconds)
     else:
         addresses = [f"{it.ip}:{agent.RPC_PORT}" for it in (agents[0], agents[-1])]
-        output = subprocess.check_output([client, *addresses, agents[-1].name, str(seconds)]).split()
+        output = subprocess.check_output([client, kind, *addresses, agents[-1].name, str(seconds)]).split()
         rate, requests, lost = float(output[0]), int(output[1]), 0
 
     time.sleep(CALM)  # A broadcast goes on after the answer.
@@ -207,14 +208,16 @@ def main() -> None:
             peer = through_nats(libraries["new"], nats, directory, options.seconds)
             show("named", "library", "", "NATS", peer)
         for kind, size in itertools.product(options.kinds, options.sizes):
-            if kind != "named" and size > min(options.sizes):
+            if kind not in REQUESTS and size > min(options.sizes):
                 continue
-            for name, program in libraries.items():
-                figures = through_library(program, kind, size, options.seconds)
+            # The last release cannot answer with a failure.
+            versions = ["new"] if kind == "failing" else ["old", "new", "serf"]
+            for name in filter(libraries.__contains__, versions):
+                figures = through_library(libraries[name], kind, size, options.seconds)
                 show(kind, "library", size, name, figures)
                 if peer and (kind, name) == ("named", "new"):
                     ratios.append(f"{figures.rate / peer.rate:.2f} with {size} members")
-            for name in agents:
+            for name in filter(agents.__contains__, versions):
                 if name != "serf" or (kind == "named" and size <= SERF_SIZE):
                     show(kind, "RPC", size, name, through_rpc(bench, client, name, kind, size, options.seconds))
     if ratios:

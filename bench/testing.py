@@ -102,9 +102,12 @@ def tests(version: Version, today: Version) -> Rows:
 
     crate = version.service({f"tests/{name}.rs": text for name, text in texts.items()})
     programs = build_tests(crate, *(f"--test={name}" for name in texts))
+    is_wrapped = "with_tokio" in version.block("// tests/faults.rs")
     for name in texts:
         seconds, _ = run(crate, programs[name], PROPTEST_CASES=str(CASES), PROPTEST_RNG_SEED="1")
         yield f"schedules a second, {name.replace('_', ' ')}", CASES / seconds
+        if name == ("with_tokio" if is_wrapped else "without_tokio"):
+            yield "schedules a second, with the timers that its manual prints", CASES / seconds
 
 
 def idle(version: Version, today: Version) -> Rows:

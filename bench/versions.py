@@ -82,6 +82,19 @@ def cost(bench: Bench, kind: str) -> Figures:
         yield "the same, binary (us)", send(os.urandom(200), 2000)
 
 
+def idle(bench: Bench, programs: list[str]) -> Iterator[tuple[str, str, float]]:
+    """All clusters idle during the same minute, so that other load affects them equally."""
+    clusters = {program: bench.cluster(program, 10)[0] for program in programs}
+    time.sleep(15)
+    before = {it: it.cpu_seconds() for it in bench.agents}
+    time.sleep(60)
+    for program, agents in clusters.items():
+        for it in agents:
+            yield "idle of 10: processor time in a minute (ms)", program, (it.cpu_seconds() - before[it]) * 1e3
+            yield "idle of 10: resident (MiB)", program, it.process.kibibytes("status", "VmRSS") / 1024
+    bench.kill_all()
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("programs", nargs="+", type=os.path.abspath)
@@ -93,6 +106,8 @@ def main() -> None:
     samples: dict[str, dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
     with scratch("swim-bench-") as directory:
         bench = Bench({program: program for program in options.programs}, options, directory)
+        for figure, program, value in idle(bench, options.programs):
+            samples[figure][program].append(value)
         for part in [latency, logged] * options.runs + [cost] * (options.events > 0):
             for program in options.programs:
                 for figure, value in part(bench, program):

@@ -1,6 +1,6 @@
-//! Measures request and reply through the library: `queries named|broadcast|tag MEMBERS SECONDS`. All members run in
-//! this process, on loopback. Prints the answered requests a second, the share of requests without an answer, and the
-//! packets per request. `queries nats PORT SECONDS` prints the first two figures for a `nats-server` on loopback.
+//! Measures request and reply through the library: `queries named|failing|broadcast|tag MEMBERS SECONDS`. All members
+//! run in this process, on loopback. Prints the answered requests a second, the share of requests without an answer,
+//! and the packets per request. `queries nats PORT SECONDS` prints the first two for a `nats-server` on loopback.
 //!
 //! `bench/queries.py` builds this file without the other benchmarks, so it uses only `swim-tokio` and `tokio`.
 
@@ -8,7 +8,7 @@ use core::error::Error;
 use core::time::Duration;
 use std::time::Instant;
 
-use swim_tokio::{Cluster, Event, Options, Query, QueryAnswer};
+use swim_tokio::{Cluster, Event, Options, Query, QueryAnswer, RequestError};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -22,7 +22,7 @@ fn main() -> Result<()> {
     let time = Duration::try_from_secs_f64(seconds.parse()?)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     match kind.as_str() {
-        "named" | "broadcast" | "tag" => runtime.block_on(measure(kind, number.parse()?, time)),
+        "named" | "failing" | "broadcast" | "tag" => runtime.block_on(measure(kind, number.parse()?, time)),
         "nats" => runtime.block_on(measure_nats(number.parse()?, time)),
         _ => Err(USAGE.into()),
     }
@@ -31,13 +31,14 @@ fn main() -> Result<()> {
 async fn measure(kind: &str, size: usize, time: Duration) -> Result<()> {
     let members = timeout(PATIENCE, start(size)).await??;
     let [asker, .., owner] = &members[..] else { return Err("a request needs two members".into()) };
+    let fails = kind == "failing";
     for member in &members {
         let (mut events, responder) = (member.events(), member.clone());
         tokio::spawn(async move {
             while let Some(event) = events.next().await {
                 if let Event::Query { id, .. } = event {
                     // The asker notices if an answer is too late.
-                    _ = responder.respond(id, b"value");
+                    _ = if fails { responder.fail(id, "no such key", "") } else { responder.respond(id, b"value") };
                 }
             }
         });
@@ -52,7 +53,7 @@ async fn measure(kind: &str, size: usize, time: Duration) -> Result<()> {
     let (name, query) = (owner.local().name, Query { name: b"get", payload: Some(b"key"), ..Query::default() });
     let (before, began) = (packets(), Instant::now());
     let (rate, requests, unanswered) = match kind {
-        "named" => named(asker, name.as_bytes(), time).await?,
+        "named" | "failing" => named(asker, name.as_bytes(), fails, time).await?,
         "broadcast" => in_turn(asker, query, size, time).await?,
         _ => paced(asker, Query { filter_tags: &[("role", "^owner$")], timeout: Some(TIMEOUT), ..query }, time).await?,
     };
@@ -68,11 +69,14 @@ async fn measure(kind: &str, size: usize, time: Duration) -> Result<()> {
 type Outcome = (f64, f64, f64);
 
 /// Sends each request when the previous one has been answered.
-async fn named(asker: &Cluster, to: &[u8], time: Duration) -> Result<Outcome> {
+async fn named(asker: &Cluster, to: &[u8], fails: bool, time: Duration) -> Result<Outcome> {
     let (began, mut requests) = (Instant::now(), 0.0);
     while began.elapsed() < time {
-        asker.request(to, "get", "key", TIMEOUT).await?;
-        requests += 1.0;
+        match asker.request(to, "get", "key", TIMEOUT).await {
+            Ok(_) if !fails => requests += 1.0,
+            Err(RequestError::Failed { .. }) if fails => requests += 1.0,
+            other => return Err(format!("unexpected: {other:?}").into()),
+        }
     }
     Ok((requests / began.elapsed().as_secs_f64(), requests, 0.0))
 }
@@ -191,7 +195,7 @@ impl Client {
     }
 }
 
-const USAGE: &str = "usage: queries named|broadcast|tag MEMBERS SECONDS, or queries nats PORT SECONDS";
+const USAGE: &str = "usage: queries named|failing|broadcast|tag MEMBERS SECONDS, or queries nats PORT SECONDS";
 const CALM: Duration = Duration::from_secs(2);
 const PATIENCE: Duration = Duration::from_secs(120);
 /// The interval between two queries with a tag filter, and how long each waits for its answer.

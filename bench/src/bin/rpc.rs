@@ -1,5 +1,5 @@
-//! Measures queries to one member through RPC: `rpc ASKER OWNER NAME SECONDS`. `ASKER` and `OWNER` are the RPC
-//! addresses of two agents, and `NAME` is the owner's name. Prints the answered requests a second, and their number.
+//! Measures queries to one member through RPC: `rpc named|failing ASKER OWNER NAME SECONDS`. `ASKER` and `OWNER` are
+//! the RPC addresses of two agents, and `NAME` is the owner's name. Prints the answers a second, and their number.
 //!
 //! `bench/queries.py` builds this file without the other benchmarks, so it uses only `rmpv`.
 
@@ -17,9 +17,10 @@ type Result<T> = core::result::Result<T, Box<dyn Error>>;
 
 fn main() -> Result<()> {
     let arguments = Vec::from_iter(std::env::args().skip(1));
-    let [asker, owner, name, seconds] = &arguments[..] else {
-        return Err("usage: rpc ASKER OWNER NAME SECONDS".into());
+    let [kind, asker, owner, name, seconds] = &arguments[..] else {
+        return Err("usage: rpc named|failing ASKER OWNER NAME SECONDS".into());
     };
+    let (failure, answer) = if kind == "failing" { ("no such key", "failure") } else { ("", "response") };
     let time = Duration::try_from_secs_f64(seconds.parse()?)?;
     let (mut asker, mut owner) = (Client::connect(asker)?, Client::connect(owner)?);
     let stream = owner.send("stream", [("Type", "query".into())])?;
@@ -28,13 +29,11 @@ fn main() -> Result<()> {
     let (began, mut requests) = (Instant::now(), 0_u32);
     while began.elapsed() < time {
         let to = ("FilterNodes", Value::Array(vec![name.as_str().into()]));
-        asker.send(
-            "query",
-            [("Name", "get".into()), ("Payload", b"key"[..].into()), to, ("UntilAnswered", true.into())],
-        )?;
-        let query = owner.receive("Event", &"query".into())?;
-        owner.send("respond", [("ID", query["ID"].clone()), ("Payload", b"value"[..].into())])?;
-        asker.receive("Type", &"response".into())?;
+        let (until_answered, failures) = (("UntilAnswered", true.into()), ("Failures", true.into()));
+        asker.send("query", [("Name", "get".into()), ("Payload", b"key"[..].into()), to, until_answered, failures])?;
+        let id = ("ID", owner.receive("Event", &"query".into())?["ID"].clone());
+        owner.send("respond", [id, ("Payload", b"value"[..].into()), ("Failure", failure.into())])?;
+        asker.receive("Type", &answer.into())?;
         requests += 1;
     }
     println!("{} {requests}", f64::from(requests) / began.elapsed().as_secs_f64());
