@@ -123,13 +123,20 @@ fn an_agent_that_stops_waits_for_the_command_so_that_the_successor_need_not() {
 #[test]
 fn an_agent_leaves_without_waiting_for_a_long_grace() {
     let a = agent("a", &[]);
-    let mut b = agent("b", &[&format!("-join={}", a.bind)]);
-    let rpc = format!("-rpc-addr={}", b.rpc);
+    let [b, mut c] = ["b", "c"].map(|name| agent(name, &[&format!("-join={}", a.bind)]));
+    let _witness = lead(&a, "job:3", &[]);
+    // The very first leader waits for its grace, so another must hand the lead over.
+    let mut first = lead(&b, "job:3", &["sh", "-c", "echo runs; exec sleep 600"]);
+    first.wait_for("runs");
+    let rpc = format!("-rpc-addr={}", c.rpc);
     let deaf = ["sh", "-c", "trap '' TERM; echo runs; exec sleep 600"];
-    let mut slow = Running::start(&[&["lead", &rpc, "-grace=1h", "slow:1", "--"][..], &deaf].concat());
+    let mut slow = Running::start(&[&["lead", &rpc, "-grace=1h", "job:3", "--"][..], &deaf].concat());
+    slow.wait_for("b leads");
+    first.signal("TERM");
     slow.wait_for("runs");
-    b.signal("TERM");
-    assert_eq!(b.ended(), Some(0));
+
+    c.signal("TERM");
+    assert_eq!(c.ended(), Some(0));
     a.members_until(|listed| listed.contains("left"));
 }
 
